@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -107,10 +106,7 @@ func (c certificates) reviewForClients(own *x509.Certificate) (list []finding) {
 				"give %s a name that the certificate has, or add this host to the certificate (%v)", host, port.flag, err)})
 		}
 	}
-	forServers := func(use x509.ExtKeyUsage) bool {
-		return use == x509.ExtKeyUsageServerAuth || use == x509.ExtKeyUsageAny
-	}
-	if len(own.ExtKeyUsage) > 0 && !slices.ContainsFunc(own.ExtKeyUsage, forServers) {
+	if !certs.ForServers(own) {
 		list = append(list, finding{slog.LevelError, "--tls-cert: the certificate is not for servers: it needs the extended key usage serverAuth"})
 	}
 	return list

@@ -55,6 +55,8 @@ type Config struct {
 	// Dev marks a node of "raftcask dev", which doctor spares its advice for production.
 	Dev bool
 
+	// Sources says where the settings come from, so that the node can tell which have no effect.
+	Sources Sources
 	// PrivateFiles contain secrets. Start logs a warning if every user can read one. "" is ignored.
 	PrivateFiles []string
 

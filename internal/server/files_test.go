@@ -1,6 +1,7 @@
 package server
 
 import (
+	"fmt"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -8,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/server/admin/doctor"
 	"github.com/raftcask/raftcask/internal/sys/certs"
 	"github.com/raftcask/raftcask/internal/sys/certs/certtest"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
@@ -133,5 +135,43 @@ func TestMemberThatStartedWithAWrongSecretTakesTheRightOne(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		f.put(m, ".secret", secret)
 		f.awaitWhole()
+	})
+}
+
+func TestLogAndDoctorNameTheSettingsThatHaveNoEffect(t *testing.T) {
+	withFiles(t, true, func(f *filed, _ string) {
+		m := f.roles()[1]
+		base, files := filepath.Join(f.dir, m.name), m.change
+		f.put(m, ".yaml", "voters: 1")
+		f.put(m, ".password", "first")
+		m.change = func(cfg *Config) {
+			files(cfg)
+			cfg.Password, cfg.Voters = "first", 1
+			cfg.Sources = Sources{File: base + ".yaml", PasswordFile: base + ".password", Given: []string{"voters"}}
+		}
+		m.stop()
+		f.start(m)
+		f.awaitWhole()
+		time.Sleep(10 * time.Second)
+		findings := func() string {
+			return fmt.Sprint(doctor.Judge(doctor.Answer{Members: f.leader().node().Members(f.t.Context())}).Findings)
+		}
+		if got := findings(); strings.Contains(got, "no effect") || strings.Contains(got, "not used") || strings.Contains(got, "has changed") {
+			f.t.Errorf("before any change: %s", got)
+		}
+		f.put(m, ".yaml", "voters: 3")
+		f.put(m, ".password", "second")
+		f.put(m, ".secret", transport.NewSecret().Text())
+		f.put(m, ".key", "")
+		apply, _ := m.server.Load().resp.Settings()[0].Set("7") // maxclients
+		apply()
+		time.Sleep(votesTime)
+		for _, want := range []string{
+			"file of settings has changed", "ACL SETUSER default on resetpass", "rotate-secret", "--peer-key", "--voters 1 takes no vote away", "CONFIG SET maxclients 100",
+		} {
+			if n := strings.Count(f.log.String(), want); n != 1 || !strings.Contains(findings(), want) {
+				f.t.Errorf("%q is %d times in the log, and doctor says %s", want, n, findings())
+			}
+		}
 	})
 }

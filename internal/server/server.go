@@ -16,11 +16,11 @@
 // # Goroutines
 //
 // Server owns the three goroutines that accept connections, one that tells subscribers about a new
-// leader, one that counts the subscribers of other nodes, one that measures the vitals, four that
-// watch the secrets, the certificates, the data directory and the membership, and one that starts
-// all parts anew when the node heals (heal.go). If a password is configured, one more goroutine
-// stores it in a new cluster. The ports and package view own the goroutines that they start. Stop
-// ends them all, and waits for them.
+// leader, one that counts the subscribers of other nodes, one that measures the vitals, five that
+// watch the secrets, the certificates, the settings, the data directory and the membership, and one
+// that starts all parts anew when the node heals (heal.go). If a password is configured, one more
+// goroutine stores it in a new cluster. The ports and package view own the goroutines that they
+// start. Stop ends them all, and waits for them.
 //
 // # Errors
 //
@@ -59,6 +59,7 @@ import (
 	"github.com/raftcask/raftcask/internal/server/executor"
 	"github.com/raftcask/raftcask/internal/server/metrics"
 	"github.com/raftcask/raftcask/internal/server/secrets"
+	"github.com/raftcask/raftcask/internal/sys/certs"
 	"github.com/raftcask/raftcask/internal/sys/headroom"
 	"github.com/raftcask/raftcask/internal/sys/network"
 	"github.com/raftcask/raftcask/internal/sys/turns"
@@ -84,6 +85,7 @@ type Server struct {
 	backend  backend      // complete when the node is open
 	turns    *turns.Turns // limits how many long commands run at the same time
 	headroom *headroom.Budget
+	lowered  []string // the settings that fitVolume has lowered
 
 	dispatcher *dispatch.Dispatcher // the only way from the ports of clients to backend
 
@@ -95,7 +97,8 @@ type Server struct {
 	etcd    etcdParts
 	view    *view.View
 	scripts *eval.Engine
-	vitals  atomic.Pointer[vitals.Vitals] // the last measurement
+	ignored atomic.Pointer[[]vitals.Ignored] // see settingsWatch
+	vitals  atomic.Pointer[vitals.Vitals]    // the last measurement
 
 	secrets   *secrets.Keeper
 	stopWatch context.CancelFunc // ends secrets.Watch, AnnounceLeaders, KeepKnown and StoreFirst
@@ -120,6 +123,7 @@ type Server struct {
 // later, in the background. A member whose data is damaged waits in Start until it may heal. If
 // Start returns an error, it has closed everything that it had opened.
 func Start(ctx context.Context, cfg Config) (*Server, error) {
+	cfg.Sources.read = certs.FingerprintOf(cfg.Sources.File)
 	s, err := open(ctx, cfg, nil, restart{})
 	if err != nil {
 		return nil, err
@@ -184,6 +188,7 @@ func (s *Server) start(ctx context.Context, healing *datadir.Healing) error {
 	}); err != nil {
 		return err
 	}
+	settings := s.newSettingsWatch() // before a client can change any
 	// Then the node accepts connections, first from its peers, because commands may need them.
 	s.serve("peer", s.peer.Serve)
 	s.serve("HTTP", s.http.Serve)
@@ -203,6 +208,7 @@ func (s *Server) start(ctx context.Context, healing *datadir.Healing) error {
 	s.serving.Go(func() { s.backend.Topology.AnnounceLeaders(watching, s.resp.Announce) })
 	noPassword := func() bool { return s.backend.Users().Find(acl.Default).Open() }
 	s.serving.Go(func() { s.watchVitals(watching, inUse, clientsWanted, noPassword) })
+	s.serving.Go(func() { settings.run(watching) })
 	s.serving.Go(func() { s.backend.KeepKnown(watching) })
 	if s.cfg.Password != "" {
 		s.serving.Go(func() { s.backend.StoreFirst(watching, s.cfg.ResetDefaultUser) })

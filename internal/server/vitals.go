@@ -48,7 +48,7 @@ func (s *Server) watchVitals(ctx context.Context, inUse certificates, clientsWan
 				RejectedClients: clients.Rejected, EvictedClients: clients.Evicted,
 			}),
 			Activity: activity.measure(s.dispatcher.Totals(), &engine),
-			Settings: settings, Founds: s.cfg.BootstrapExpect > 0, Dev: s.cfg.Dev,
+			Settings: settings, Ignored: *s.ignored.Load(), Founds: s.cfg.BootstrapExpect > 0, Dev: s.cfg.Dev,
 			OnNetwork: !Loopback(s.cfg.Resp.Bind), TLS: s.cfg.ClientTLS.Cert != "", NoPassword: s.cfg.ClientTLS.CA == "" && noPassword(),
 		}
 		for _, d := range inUse.dates() {
@@ -93,6 +93,7 @@ func (s *Server) sharedSettings() map[string]string {
 		"max-value-bytes": fmt.Sprint(s.cfg.Engine.MaxValueBytes),
 		"read-lease":      given[s.cfg.ReadLease],
 		"manual-repair":   given[s.cfg.ManualRepair],
+		"etcd-history":    s.cfg.Etcd.History.String(),
 		"voters":          fmt.Sprint(s.cfg.Voters),
 		"replace-after":   s.cfg.Timing.Replace.String(),
 		"script-time":     s.cfg.ScriptTime.String(),

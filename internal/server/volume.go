@@ -47,9 +47,14 @@ func (s *Server) fitVolume() {
 	}
 	if engine.SegmentBytes == 0 || engine.SegmentBytes == DefaultSegmentBytes {
 		engine.SegmentBytes = most
+		s.lowered = append(s.lowered, "segment-bytes")
 	}
 	if limits.SnapshotBytes == 0 || limits.SnapshotBytes == DefaultSnapshotBytes {
+		if limits.TrailingBytes > most/2 {
+			s.lowered = append(s.lowered, "trailing-bytes")
+		}
 		limits.SnapshotBytes, limits.TrailingBytes = most, min(limits.TrailingBytes, most/2)
+		s.lowered = append(s.lowered, "snapshot-bytes")
 	}
 	s.log.Info("the data volume is small, so the defaults of --segment-bytes and --snapshot-bytes are lowered", "volume", bytesize.Human(size),
 		"segment_bytes", bytesize.Human(engine.SegmentBytes), "snapshot_bytes", bytesize.Human(limits.SnapshotBytes))

@@ -118,6 +118,11 @@ func Signer(chain, authorities []*x509.Certificate) *x509.Certificate {
 	return paths[0][len(paths[0])-1]
 }
 
+// ForServers reports whether clients would accept a certificate's extended key usage.
+func ForServers(c *x509.Certificate) bool {
+	return len(c.ExtKeyUsage) == 0 || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageServerAuth) || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny)
+}
+
 // Pool returns a pool with the given certificates.
 func Pool(list []*x509.Certificate) *x509.CertPool {
 	pool := x509.NewCertPool()

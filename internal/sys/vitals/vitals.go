@@ -31,6 +31,8 @@ type Vitals struct {
 
 	// Settings has the values of the flags that must be the same on all nodes.
 	Settings map[string]string `json:"settings"`
+	// Ignored has the settings and files that do not have the effect that they seem to have.
+	Ignored []Ignored `json:"ignored,omitempty"`
 	// Founds reports that the node could found a new cluster if its directory were empty.
 	Founds bool `json:"founds,omitempty"`
 	// Dev reports that "raftcask dev" has started the node, and has chosen its settings.
@@ -44,6 +46,16 @@ type Vitals struct {
 	Certificates []Certificate `json:"certificates,omitempty"`
 	// CertificateFlaws say what others would refuse in the certificates, apart from their dates.
 	CertificateFlaws []string `json:"certificate_flaws,omitempty"`
+}
+
+// Ignored says what overrides a setting or a file, and how to apply it.
+type Ignored struct {
+	Text   string `json:"text"`
+	Remedy string `json:"remedy"`
+	// Harmful: the node's next start may fail or cut it off. Otherwise the state may be intended.
+	Harmful bool `json:"harmful,omitempty"`
+	// Logged: the part that knows the cause writes its own line to the log.
+	Logged bool `json:"-"`
 }
 
 // Use is how much of something limited is taken.

@@ -2,6 +2,7 @@ package serve
 
 import (
 	"bytes"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
@@ -17,6 +18,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cmd/internal/cask"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/sys/certs/certtest"
 )
 
 // serveFlags returns the options of serve that follow from a command line, an environment and a
@@ -275,5 +277,42 @@ func TestConfigurationTakesDaysAndTheLevelWarning(t *testing.T) {
 	o, err := serveFlags(t, nil, nil, "replace-after: 1d\nlog-level: warning")
 	if err != nil || o.Timing.Replace != 24*time.Hour || o.logLevel != "warn" {
 		t.Errorf("%v, %s, %v", o.Timing.Replace, o.logLevel, err)
+	}
+}
+
+func TestOverriddenSettingIsNamed(t *testing.T) {
+	t.Setenv(cli.PasswordVariable, "of-the-variable")
+	password := filepath.Join(t.TempDir(), "password")
+	if err := os.WriteFile(password, []byte("of-the-file"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	o, err := serveFlags(t, []string{"--data", "/flag", "--max-value-bytes", "1MiB", "--etcd-max-txn-ops", "7", "--password-file", password},
+		map[string]string{"RAFTCASK_VOTERS": "3"}, "data: /file\nmax-value-bytes: 1048576\nvoters: 7\nzone: a\n")
+	got := strings.Join(o.warnings, "\n")
+	for _, want := range []string{`data: "/file" in`, `voters: "7" in`, "--etcd-max-txn-ops has no effect", "RAFTCASK_PASSWORD has no effect"} {
+		if err != nil || !strings.Contains(got, want) || len(o.Sources.Ignored) != 4 || strings.Contains(got, "of-the") {
+			t.Fatalf("want %q among four, got %v and\n%s", want, err, got)
+		}
+	}
+}
+
+func TestCertificateOfAClientInTheEnvironmentIsRefused(t *testing.T) {
+	pair := certtest.Authority(t).Issue(t, "app", 0, certtest.Year, x509.ExtKeyUsageClientAuth)
+	t.Setenv("RAFTCASK_TLS_CERT", pair.Cert)
+	_, err := serveFlags(t, nil, map[string]string{"RAFTCASK_TLS_CERT": pair.Cert, "RAFTCASK_TLS_KEY": pair.Key}, "")
+	if err == nil || !strings.Contains(err.Error(), "~/.raftcask") {
+		t.Error(err)
+	}
+}
+
+func TestRedisModeHasTwoNames(t *testing.T) {
+	for args, want := range map[string]string{
+		"--voters=5": "false false", "--redis-mode=sentinel": "false true", "--redis-mode=single": "true false", "--single-redis": "true false",
+		"--single-redis --redis-mode=sentinel": "contradicts",
+	} {
+		o, err := serveFlags(t, strings.Fields(args), nil, "")
+		if got := fmt.Sprint(o.SingleRedis, o.NoCluster, err); !strings.Contains(got, want) {
+			t.Errorf("%s: %s", args, got)
+		}
 	}
 }

@@ -154,6 +154,13 @@ func (e *exam) settings() string {
 		}
 	}
 	for _, n := range e.measured {
+		for _, ignored := range n.Vitals.Ignored {
+			status := Note
+			if ignored.Harmful {
+				status = Action
+			}
+			e.add(status, n.ID, ignored.Text, ignored.Remedy)
+		}
 		if n.Vitals.Founds && !n.Vitals.Dev && e.Voters > 1 {
 			e.add(Note, n.ID, "could found a second cluster after a start with an empty directory",
 				"From now on, start with --join and without --bootstrap-expect.")

@@ -35,10 +35,10 @@ func Authority(t testing.TB) Pair {
 }
 
 // Issue signs a certificate for a host name. Its times count from now.
-func (p Pair) Issue(t testing.TB, name string, from, until time.Duration) Pair {
+func (p Pair) Issue(t testing.TB, name string, from, until time.Duration, only ...x509.ExtKeyUsage) Pair {
 	t.Helper()
 	return sign(t, &p, &x509.Certificate{
-		Subject: pkix.Name{CommonName: name}, DNSNames: []string{name}, NotBefore: time.Now().Add(from), NotAfter: time.Now().Add(until),
+		Subject: pkix.Name{CommonName: name}, DNSNames: []string{name}, ExtKeyUsage: only, NotBefore: time.Now().Add(from), NotAfter: time.Now().Add(until),
 	})
 }
 

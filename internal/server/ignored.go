@@ -1,0 +1,177 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/sys/bytesize"
+	"github.com/raftcask/raftcask/internal/sys/certs"
+	"github.com/raftcask/raftcask/internal/sys/input"
+	"github.com/raftcask/raftcask/internal/sys/vitals"
+	"github.com/raftcask/raftcask/internal/sys/wait"
+)
+
+// Sources says where a node's settings come from. All fields are optional.
+type Sources struct {
+	File, PasswordFile string
+	Given              []string         // the names of the settings that are not defaults
+	Ignored            []vitals.Ignored // what reading them has shown
+
+	read certs.Fingerprint // of File, at the start
+}
+
+const (
+	// settingsEvery is the time between two looks at the settings and their files.
+	settingsEvery = 2 * time.Second
+	// votesTime is how long the leader may take to move votes, after a node's start.
+	votesTime = time.Minute
+)
+
+// settingsWatch finds the settings that stored state, a command or a lack of room overrides. It
+// tells the log once, and doctor for as long as that lasts.
+type settingsWatch struct {
+	*Server
+	atStart map[string]string // the values of CONFIG GET
+	found   []vitals.Ignored
+
+	// Checking a password takes tens of milliseconds, so it is repeated only after a change.
+	checked  [2]string // the password, and the hashes of the user
+	accepted bool
+}
+
+// flagOfParam has the settings of CONFIG SET that replace a flag.
+var flagOfParam = map[string]string{"maxclients": "max-clients", "maxmemory": "max-memory", "maxmemory-clients": "client-memory", "timeout": "idle-timeout"}
+
+func (s *Server) newSettingsWatch() *settingsWatch {
+	w := &settingsWatch{Server: s, atStart: map[string]string{}}
+	for _, param := range s.backend.Info.Settings() {
+		w.atStart[param.Name] = param.Value
+	}
+	s.ignored.Store(&s.cfg.Sources.Ignored)
+	return w
+}
+
+func (w *settingsWatch) run(ctx context.Context) {
+	for wait.Tick(ctx, settingsEvery) {
+		before := w.found
+		w.found = slices.Clone(w.cfg.Sources.Ignored)
+		w.lookAtFiles()
+		w.lookAtPassword()
+		w.lookAtCluster(ctx)
+		w.lookAtLimits()
+		for _, f := range w.found {
+			if !f.Logged && !slices.Contains(before, f) {
+				w.log.Warn(f.Text + ". " + f.Remedy)
+			}
+		}
+		w.ignored.Store(new(w.found))
+	}
+}
+
+func (w *settingsWatch) add(text, remedy string) {
+	w.found = append(w.found, vitals.Ignored{Text: text, Remedy: remedy})
+}
+
+func (w *settingsWatch) given(flag string) bool { return slices.Contains(w.cfg.Sources.Given, flag) }
+
+func (w *settingsWatch) lookAtFiles() {
+	if from := w.cfg.Sources; certs.FingerprintOf(from.File) != from.read {
+		w.add("the file of settings has changed since the node's start", `Run "raftcask serve --config `+from.File+` --check", and restart the node.`)
+	}
+	secret, err := w.secrets.Ignored()
+	if secret {
+		w.found = append(w.found, vitals.Ignored{
+			Logged: true, Text: "the secret in the configuration is not the cluster's, and is not used",
+			Remedy: `Put there what "raftcask secret --data DIR" prints. Only "raftcask cluster rotate-secret" changes the secret.`,
+		})
+	}
+	unused := func(what, why string) {
+		w.found = append(w.found, vitals.Ignored{Logged: true, Harmful: true, Text: what + " is not used: " + why, Remedy: "Do not restart the node before this is solved."})
+	}
+	if err != nil {
+		unused("the changed secret or certificate for nodes", err.Error())
+	}
+	if w.clientTLS != nil {
+		if why := w.clientTLS.unused.Load(); why != nil {
+			unused("the changed certificate for clients", *why)
+		}
+	}
+}
+
+func (w *settingsWatch) lookAtPassword() {
+	if w.cfg.ResetDefaultUser {
+		w.add("--reset-default-user undoes all changes of the user default at each start", "Take it out of the settings once you can log in.")
+	}
+	if w.cfg.Password == "" || !w.backend.Known() {
+		return
+	}
+	password, source, value := w.cfg.Password, "RAFTCASK_PASSWORD", "$RAFTCASK_PASSWORD"
+	if file := w.cfg.Sources.PasswordFile; file != "" {
+		source, value = "--password-file", "$(cat FILE)"
+		if !input.OnlyOnce(file) {
+			now, _ := input.ReadPassword(file, "") // the next start reports an error
+			password = cmp.Or(now.Text, password)
+		}
+	}
+	user := w.backend.Users().Find(acl.Default)
+	usable := user.On() && !user.Open()
+	if usable && w.checked != [2]string{password, user.Secrets()} {
+		w.checked, w.accepted = [2]string{password, user.Secrets()}, user.Accepts(password)
+	}
+	if !usable || !w.accepted {
+		w.add(source+" has no effect: the cluster has stored its users, and default does not have this password",
+			`To apply it, run: raftcask do ACL SETUSER default on resetpass ">`+value+`". Otherwise correct the setting, or take it out.`)
+	}
+}
+
+func (w *settingsWatch) lookAtCluster(ctx context.Context) {
+	own := w.node.Load().Status(ctx)
+	if w.given("max-level") && own.MaxLevel > w.cfg.MaxLevel {
+		w.found = append(w.found, vitals.Ignored{
+			Logged: true, Text: fmt.Sprintf("--max-level %d has no effect: the node has agreed to feature level %d, and a level never falls", w.cfg.MaxLevel, own.MaxLevel),
+			Remedy: `Take it out. Only "raftcask restore" of an earlier backup leads back.`,
+		})
+	}
+	if time.Since(w.started) < votesTime {
+		return
+	}
+	if w.cfg.NonVoter && (own.Role == cluster.RoleLeader || own.Role == cluster.RoleFollower) {
+		w.add("--non-voter has no effect: the node has a vote",
+			`Run "raftcask cluster remove `+own.ID+`", and start the node with an empty directory.`)
+	}
+	voters := 0
+	for _, n := range w.view.Latest().Nodes {
+		if n.Role == cluster.RoleLeader || n.Role == cluster.RoleFollower {
+			voters++
+		}
+	}
+	if most := w.cfg.Voters; w.given("voters") && voters > most+1 { // there is one more while a vote moves
+		w.add(fmt.Sprintf("--voters %d takes no vote away, and more nodes vote", most),
+			`Run "raftcask cluster remove" for the surplus nodes. With empty directories they come back as standbys.`)
+	}
+}
+
+func (w *settingsWatch) lookAtLimits() {
+	for _, param := range w.backend.Info.Settings() {
+		if param.Name == "maxmemory" && w.cfg.Limits.Memory.Default { // it follows the container's memory
+			continue
+		}
+		if flag, was := flagOfParam[param.Name], w.atStart[param.Name]; flag != "" && param.Value != was {
+			w.add(fmt.Sprintf("CONFIG SET %s %s overrides --%s until the node stops", param.Name, param.Value, flag),
+				fmt.Sprintf("To keep the value, put it into the settings. To undo it, send the node CONFIG SET %s %s.", param.Name, was))
+		}
+	}
+	for _, flag := range w.lowered {
+		if w.given(flag) {
+			w.add("--"+flag+" is lowered, because the volume is small", "Enlarge the volume, or set --segment-bytes and --snapshot-bytes to other values than their defaults.")
+		}
+	}
+	if most := w.cfg.Engine.MaxValueBytes - recordRoom; w.given("etcd-max-request-bytes") && w.cfg.Etcd.MaxRequestBytes > most {
+		w.add("--etcd-max-request-bytes is lowered to "+bytesize.Human(int64(most)), "Raise --max-value-bytes on all nodes.")
+	}
+}
