@@ -386,6 +386,9 @@ func (g *Group) Leader() (id, dialAddr, respAddr string, ok bool) {
 // Now returns the cluster's time of day. If this node does not know that time yet, the result is
 // the local time.
 func (g *Group) Now() time.Time {
+	if s := g.instance(); s != nil {
+		s.heedWallClock(g.ctx)
+	}
 	r := g.clock.Read()
 	if r.Cluster == 0 {
 		return time.Unix(0, r.Wall)

@@ -38,6 +38,7 @@ type raftInstance struct {
 	failover  failover
 	callers   callers
 	tally     tally
+	day       timeOfDay
 
 	readyTerm atomic.Uint64 // the term in which this node leads and has applied everything older; 0 if there is none
 	serving   atomic.Bool   // the field raft is set
@@ -74,6 +75,7 @@ func (g *Group) newInstance() (*raftInstance, error) {
 	s := &raftInstance{
 		group: g, disks: disks{asking: map[string]bool{}, last: map[string]reply[stateAnswer]{}},
 		changing: semaphore.NewWeighted(1), transferring: semaphore.NewWeighted(1), shutDown: make(chan struct{}),
+		day: timeOfDay{storing: semaphore.NewWeighted(1)},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	log := saferaft.NewLogger(g.log, "raft")

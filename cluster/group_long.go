@@ -38,6 +38,7 @@ func (g *Group) Offer(ctx context.Context, o Proposal) []error {
 	if s == nil || s.raft.State() != raft.Leader {
 		return propose.SameError(o.N, g.notLeader())
 	}
+	s.heedWallClock(ctx)
 	if t := g.logs.Traces.Running(); t != nil {
 		var done func()
 		o.Eval, done = traced(t, o.Eval)

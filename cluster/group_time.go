@@ -4,9 +4,11 @@ import (
 	"context"
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/raftcask/raftcask/cluster/internal/clock"
 	"github.com/raftcask/raftcask/command"
@@ -29,23 +31,77 @@ func (g *Group) keepTime() {
 	})
 }
 
-// compareClocks compares the voters' clocks once. If most wall clocks have contradicted the
-// cluster's clock for a while, it stores a new correction.
+// timeOfDay is the state with which a leader keeps the correction up to date.
+type timeOfDay struct {
+	storing *semaphore.Weighted // held from a comparison until its correction is stored
+	// offset is how far this machine's wall clock was ahead of the cluster's clock when the
+	// correction was last found right; nil if it never was.
+	offset atomic.Pointer[time.Duration]
+}
+
+// clockSurvey has the readings of askClocks, and what this node had when it asked.
+type clockSurvey struct {
+	readings           []clock.Reading
+	voters             int
+	offset, correction time.Duration
+}
+
+func (s *raftInstance) surveyClocks(ctx context.Context, timeout time.Duration, enough int) clockSurvey {
+	c := clockSurvey{offset: s.group.clock.Offset(0), correction: s.group.ClockCorrection()}
+	c.readings, c.voters = s.askClocks(ctx, timeout, enough)
+	return c
+}
+
+// compareClocks compares the voters' clocks once.
 func (s *raftInstance) compareClocks() {
+	ctx := s.group.ctx
+	c := s.surveyClocks(ctx, controlTimeout, math.MaxInt)
+	if s.day.storing.Acquire(ctx, 1) == nil {
+		defer s.day.storing.Release(1)
+		s.correctLocked(ctx, c)
+	}
+}
+
+// heedWallClock compares the clocks at once if this leader's wall clock was set. Commands wait for
+// that: with the old correction, a time of day in an hour could lie in the past.
+func (s *raftInstance) heedWallClock(ctx context.Context) {
 	g := s.group
-	old := g.ClockCorrection()
-	g.clock.Compare(s.askClocks(g.ctx, controlTimeout, math.MaxInt))
-	wrong := g.clock.Wrong()
-	if wrong == 0 {
+	wasSet := func() bool {
+		last := s.day.offset.Load()
+		return last == nil || !clock.Near(g.clock.Offset(0)-*last)
+	}
+	if _, leads := s.leading(); !leads || !wasSet() || s.day.storing.Acquire(ctx, 1) != nil {
 		return
 	}
-	errs := g.Propose(g.ctx, 1, 0, func(tx *Tx, _ int) {
-		_ = command.SetCorrection(tx, (old + wrong).Milliseconds()) // a failure is the operation's outcome
-	})
-	if errs == nil { // otherwise the next comparison tries again
+	defer s.day.storing.Release(1)
+	g.steady.Look()
+	if offset := g.clock.Offset(0); clock.Near(offset - g.ClockCorrection()) {
+		s.day.offset.Store(&offset)
+	} else if wasSet() {
+		others, _ := s.voters()
+		s.correctLocked(ctx, s.surveyClocks(ctx, g.cfg.Timing.Heartbeat, quorumOf(len(others)+1)))
+	}
+}
+
+// correctLocked adjusts the cluster's clock to a survey. If most wall clocks contradict it, it stores
+// a new correction. The caller must hold s.day.storing.
+func (s *raftInstance) correctLocked(ctx context.Context, c clockSurvey) {
+	g := s.group
+	if g.ClockCorrection() != c.correction { // a later survey has come first
+		return
+	}
+	g.clock.Compare(c.readings, c.voters)
+	if wrong := g.clock.Wrong(); wrong != 0 {
+		errs := g.Propose(ctx, 1, 0, func(tx *Tx, _ int) {
+			_ = command.SetCorrection(tx, (c.correction + wrong).Milliseconds()) // a failure is the operation's outcome
+		})
+		if errs != nil { // the next comparison tries again
+			return
+		}
 		g.log.Warn("TIME and EXPIREAT follow the clocks of most nodes from now on; keys keep the time that they have left",
 			"moved_by", wrong.Round(time.Millisecond))
 	}
+	s.day.offset.Store(&c.offset)
 }
 
 // ClockCorrection returns how far the time of day is ahead of the cluster's clock. It returns 0 if
@@ -128,11 +184,11 @@ func (s *raftInstance) askClocks(ctx context.Context, timeout time.Duration, eno
 		}
 		asks.Go(func() {
 			r, ok := own.Sample(controlTimeout, func() (clock.Reading, error) {
+				defer s.group.steady.Look() // a reading across a suspension must not count
 				if id == s.group.nodeID {
 					return own.Read(), nil
 				}
 				a, err := ask(ctx, s.group.send, id, stateRequest{Time: own.Read().Cluster})
-				s.group.steady.Look()
 				return a.Clocks, err
 			})
 			if damage != nil || !voter {

@@ -126,7 +126,7 @@ func TestKeyOfALeaderThatWasPausedLivesOn(t *testing.T) {
 	}
 	must(t, leader.group.Transfer(t.Context(), next.ID()))
 	clustertest.Until(t, time.Minute, func() error { return putFor(next, "k", 10*time.Minute) })
-	clustertest.While(t, "it does not know the time yet", func() bool { return next.group.Now().Before(later) })
+	clustertest.While(t, "it does not know the time yet", func() bool { return next.group.clock.Now().Before(later) })
 	if _, found := next.local("k"); !found {
 		t.Error("a key that was to live for ten minutes is gone at once")
 	}

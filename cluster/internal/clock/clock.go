@@ -46,11 +46,8 @@ const (
 	tolerance = time.Second
 	// mostDoubt is the highest Clock.Doubt. Keys may live that much too long.
 	mostDoubt = time.Hour
-	// disagreeTime is how long a majority of the wall clocks must disagree with the cluster's clock
-	// before Wrong reports it. An only voter waits for disagreeAlone: no other clock confirms its
-	// own, and somebody may set it right again. A leader that is far behind its followers gets
-	// the same time (Follow).
-	disagreeTime, disagreeAlone = 3 * time.Second, 10 * time.Minute
+	// disagreeTime is how long a leader that is far behind its followers gets to catch up (Follow).
+	disagreeTime = 3 * time.Second
 	// trusted is how long a node knows the time after it was told. Monotonic clocks are exact to a
 	// thousandth, so the error stays below the tolerance.
 	trusted = 10 * time.Minute
@@ -80,11 +77,7 @@ type Clock struct {
 	mu    sync.Mutex
 	known bool          // a leader has told the time, or a majority of wall clocks agreed on it
 	told  time.Duration // when this clock was last compared with others, on the monotonic clock
-	// apart is when a majority of the wall clocks began to disagree with this clock, on the
-	// monotonic clock; 0 if none does. A jump of these wall clocks sets apart anew.
-	apart time.Duration
-	heard int64 // what the majority's wall clocks showed at the last comparison (Reading.asOf)
-	wrong int64 // see Wrong
+	wrong int64         // see Wrong
 	// ahead is since when this clock has been far ahead of the leader's, on the monotonic clock; 0
 	// if it is not.
 	ahead time.Duration
@@ -199,7 +192,7 @@ func (c *Clock) Follow(leader int64) {
 	defer c.mu.Unlock()
 	c.distrust()
 	steady := c.steady()
-	c.known, c.told, c.apart = true, steady, 0
+	c.known, c.told = true, steady
 	behind := leader - c.line.Load().at(steady)
 	if behind >= -int64(tolerance) {
 		c.ahead = 0
@@ -256,9 +249,7 @@ func (c *Clock) compare(readings []Reading, voters int, mayJump bool) (known boo
 		c.known = true
 	}
 	if wall, agreed := majority(walls, voters); agreed {
-		c.heed(wall, own, steady, voters)
-	} else {
-		c.apart = 0
+		c.heed(wall - own)
 	}
 	c.told = steady // even if the time is not known, so that distrust never sets a leader's clock back
 	if c.known {
@@ -279,29 +270,25 @@ func (c *Clock) outweighs(readings []Reading, voters int) bool {
 	return apart.Abs() > tolerance+(steady-c.told)/1000
 }
 
-// heed adjusts the clock to the wall clocks of a majority. The first argument is what these wall
-// clocks show, the second what this clock shows. Both are relative to the monotonic clock
-// (Reading.asOf).
-func (c *Clock) heed(wall, own int64, steady time.Duration, voters int) {
-	behind, jump := wall-own, wall-c.heard
-	c.heard = wall
-	near := max(behind, -behind) <= int64(tolerance)
+// heed adjusts the clock to the wall clocks of a majority. The argument is how far it is behind
+// them.
+func (c *Clock) heed(behind int64) {
 	switch {
 	case !c.known:
 		c.known = true
 		c.forward(behind)
-	case near:
-		c.apart = 0
+	case Near(time.Duration(behind)):
 		c.drift(behind, slewNear)
-	case c.apart == 0, max(jump, -jump) > int64(tolerance):
-		c.apart = steady
-	case steady-c.apart >= disagreeAlone, voters > 1 && steady-c.apart >= disagreeTime:
+	default:
 		c.wrong = behind
 	}
 }
 
+// Near reports whether clocks with a difference count as equal.
+func Near(difference time.Duration) bool { return difference.Abs() <= tolerance }
+
 // Wrong returns how far the wall clocks of a majority were ahead of this clock at the last Compare,
-// if they have been for a while. The result is negative if they were behind. Otherwise it is 0.
+// if they were not near it. The result is negative if they were behind. Otherwise it is 0.
 func (c *Clock) Wrong() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -357,7 +344,7 @@ func (c *Clock) drift(behind int64, most time.Duration) {
 // Warn logs from time to time that this machine's clock is wrong, and once when it is right again.
 func (c *Clock) Warn(correction time.Duration) {
 	offset := c.Offset(correction)
-	right := offset.Abs() <= tolerance
+	right := Near(offset)
 	now := c.steady()
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -168,25 +168,25 @@ func TestGrownClusterThatRestartsEndsNoKeyEarly(t *testing.T) {
 	for _, n := range s.nodes[1:] {
 		n.ahead = time.Hour // the simulation's true time is that of the first node
 	}
-	s.pass(disagreeTime + 2*time.Second)
+	s.pass(Pause)
 	s.wantTimeOfDay(time.Hour)
 	s.restart(s.nodes...)
 	s.lead(s.nodes[1])
 }
 
 // TestAloneNodeEndsNoKeyEarlyOrLate: a single node has nobody to ask. Its time of day follows its
-// wall clock after a while, but the time by which keys expire never does.
+// wall clock at once, but the time by which keys expire never does.
 func TestAloneNodeEndsNoKeyEarlyOrLate(t *testing.T) {
 	s := newClockSim(t, 1)
 	n := s.nodes[0]
 	for _, ahead := range []time.Duration{time.Hour, 0, -time.Hour, 0} {
 		n.ahead = ahead
-		s.pass(disagreeAlone - time.Minute)
-		s.wantTimeOfDay(0)
+		s.pass(Pause)
+		s.wantTimeOfDay(ahead)
 	}
 	for _, ahead := range []time.Duration{time.Hour, -time.Hour} {
 		n.ahead = ahead
-		s.pass(disagreeAlone + time.Minute)
+		s.pass(Pause)
 		s.wantTimeOfDay(ahead)
 		s.right = s.right.Add(24 * time.Hour) // the machine is off for a day
 		s.restart(n)
@@ -194,7 +194,7 @@ func TestAloneNodeEndsNoKeyEarlyOrLate(t *testing.T) {
 	}
 	s.right, n.uptime, n.ahead = s.right.Add(time.Hour), n.uptime+time.Hour, 0 // only the process is stopped, and the clock is set
 	s.lead(n)
-	s.pass(disagreeAlone + time.Minute)
+	s.pass(Pause)
 	s.wantTimeOfDay(0)
 }
 
@@ -203,17 +203,6 @@ func TestAloneNodeCountsALongStopByItsWallClock(t *testing.T) {
 	s := newClockSim(t, 1)
 	s.right, s.leader.uptime = s.right.Add(24*time.Hour), s.leader.uptime+24*time.Hour-86*time.Second
 	s.lead(s.leader)
-}
-
-// TestJumpOfTheWallClockIsNotFollowedAtOnce: the only wall clock was set back by a minute. Just
-// before the time of day would follow it, it jumps an hour ahead.
-func TestJumpOfTheWallClockIsNotFollowedAtOnce(t *testing.T) {
-	s := newClockSim(t, 1)
-	for _, ahead := range []time.Duration{-time.Minute, time.Hour} {
-		s.leader.ahead = ahead
-		s.pass(disagreeAlone - time.Minute)
-	}
-	s.wantTimeOfDay(0)
 }
 
 // TestTwoNodesThatDisagree: nobody can tell which clock is right. So the cluster's clock follows
@@ -255,7 +244,7 @@ func TestSuspendedMachines(t *testing.T) {
 
 	s.right = s.right.Add(8 * time.Hour) // all machines were suspended
 	s.allowed = 9 * time.Hour
-	s.pass(disagreeAlone + time.Minute)
+	s.pass(11 * time.Minute)
 	s.wantTimeOfDay(0)
 }
 
