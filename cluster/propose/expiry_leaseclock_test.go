@@ -326,3 +326,79 @@ func TestDeadHoldersLockEndsOnTimeBetweenFarNodes(t *testing.T) {
 		}
 	})
 }
+
+// restingLeader is a sweepingLeader at the level at which ticks rest, with an idle lease of an hour.
+func restingLeader(t *testing.T) (l leaseLeader, idle string) {
+	l = sweepingLeader(t)
+	must(t, <-do(l.Proposer, put(string(keyspace.Level), fmt.Sprint(keyspace.LevelLeaseRests))))
+	idle = l.grant(3_600_000)
+	time.Sleep(time.Second)
+	return l, idle
+}
+
+func TestIdleLeaseCausesFewWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, idle := restingLeader(t)
+		before := l.raft.count()
+		time.Sleep(time.Minute)
+		if n := l.raft.count() - before; n > 6 {
+			t.Errorf("%d entries in a minute", n)
+		}
+		if left := l.ask("LEASE INFO %s", idle).Elems()[5].Int(); left != 3_600_000-61_000 {
+			t.Errorf("%d ms remain after 61 s", left)
+		}
+	})
+}
+
+func TestShortLeaseThatBeginsInARestOutlastsAnOutage(t *testing.T) {
+	for name, outage := range outages {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l, _ := restingLeader(t)
+				l.holdLock(2000)
+				outage(l, time.Minute)
+				if time.Sleep(1500 * time.Millisecond); !l.locked() {
+					t.Fatal("the outage has taken the lock of a holder that had time left")
+				}
+				if time.Sleep(time.Second + leaseGrace); l.locked() {
+					t.Error("the lease has outlived its time")
+				}
+			})
+		})
+	}
+}
+
+// The tick that would begin a rest is evaluated after the grant, but before that is applied.
+func TestNoRestBeginsBesideAShortLeaseOnItsWay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, _ := restingLeader(t)
+		must(t, <-do(l.Proposer, func(tx *Tx, _ int) {
+			_ = tx.Put(keyspace.Timer([]byte("short")), nil, tx.Now()+2000)
+			if rest := (ticking{tx, l.Proposer}).LeaseRest(); rest != 0 {
+				t.Errorf("a rest of %d ms", rest)
+			}
+		}))
+	})
+}
+
+func TestLongLeaseEndsOnTimeAcrossOutages(t *testing.T) {
+	const ttl = 5 * time.Minute
+	for name, outage := range outages {
+		for _, length := range []time.Duration{time.Second, 10 * time.Minute} {
+			t.Run(fmt.Sprint(name, " for ", length), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					l, _ := restingLeader(t)
+					l.holdLock(int(ttl.Milliseconds()))
+					time.Sleep(time.Minute)
+					outage(l, length)
+					if time.Sleep(ttl - time.Minute - ttl/50); !l.locked() {
+						t.Fatal("the outage has taken more than a fiftieth of the lease")
+					}
+					if time.Sleep(ttl/50 + 3*sweepPause); l.locked() {
+						t.Error("the lease has outlived its time")
+					}
+				})
+			})
+		}
+	}
+}

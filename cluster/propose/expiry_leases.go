@@ -1,6 +1,6 @@
 package propose
 
-// This file keeps the lease clock running (package command), and ends the leases that are due.
+// This file keeps the lease clock running (package leaseclock), and ends the leases that are due.
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/leaseclock"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -74,7 +75,11 @@ func (p *Proposer) tickLeaseClock(ctx context.Context, ticks *tickDelays) bool {
 		return true
 	}
 	began, spares := time.Now(), p.long.spared.prune()
-	if p.Propose(ctx, 1, 0, func(tx *Tx, _ int) { tx.refuse(command.TickSlowLeaseClock(tx, spares, p.slowCommit())) }) != nil {
+	if !spares && p.ticksRest() {
+		ticks.due = began.Add(command.LeaseTick - ticks.slack)
+		return true
+	}
+	if p.Propose(ctx, 1, 0, func(tx *Tx, _ int) { tx.refuse(command.TickSlowLeaseClock(ticking{tx, p}, spares, p.slowCommit())) }) != nil {
 		return false
 	}
 	now := time.Now()
@@ -85,6 +90,49 @@ func (p *Proposer) tickLeaseClock(ctx context.Context, ticks *tickDelays) bool {
 	}
 	ticks.due = now.Add(pause)
 	return true
+}
+
+// ticksRest reports whether the last tick has begun a rest that may go on.
+func (p *Proposer) ticksRest() bool {
+	longest := p.longestRest()
+	if longest == 0 {
+		return false
+	}
+	record, _, err := p.store.Read(keyspace.LeaseClock, math.MaxInt)
+	c, malformed := leaseclock.Parse(record)
+	left := c.RestLeft(p.store.Now())
+	return err == nil && malformed == nil && 0 < left && left <= longest // after an error, the tick reports it
+}
+
+// longestRest returns the rest that the timers in the store allow, in ms. There is none beside a
+// long command, which may start any timer.
+func (p *Proposer) longestRest() int64 {
+	timers, _ := p.store.ExpiredTimers(math.MaxInt64, 1) // after an error there are none
+	if len(timers) == 0 || p.long.running.Load() != nil {
+		return 0
+	}
+	it, _ := p.store.Lookup(timers[0])
+	return leaseclock.RestFor(it.ExpireAt - p.store.Now())
+}
+
+// ticking is the transaction of a tick.
+type ticking struct {
+	*Tx
+	proposer *Proposer
+}
+
+// LeaseRest is longestRest that also counts the timers which are not applied yet.
+func (t ticking) LeaseRest() int64 {
+	rest := t.proposer.longestRest()
+	if rest == 0 {
+		return 0
+	}
+	for key, p := range t.overlay.keys {
+		if e := &p.entry.effects[p.i]; e.expireAt != 0 && keyspace.IsTimer([]byte(key)) {
+			rest = min(rest, leaseclock.RestFor(e.expireAt-t.now))
+		}
+	}
+	return rest
 }
 
 func (p *Proposer) usualCommit() time.Duration {

@@ -48,7 +48,7 @@ var longChanges = []change{
 	}},
 	// The next leader ends the leases that the last one has spared.
 	{"next-leader-ends-spared-leases", "cluster/propose TestRenewalThatALongCommandHoldsOutlastsTheLeader", `sent in time got`, edits{
-		{"command/lease_clock.go", `deadline = max(deadline, c.spared)`, ``},
+		{"command/lease_clock.go", `deadline = max(deadline, c.Spared)`, ``},
 	}},
 	// KEYS hides an expired key that the long command then keeps.
 	{"kept-key-vanishes-for-a-while", "cluster/propose TestKeyThatALongCommandKeepsNeverVanishes", `KEYS misses a key`, edits{

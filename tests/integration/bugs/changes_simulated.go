@@ -60,7 +60,7 @@ var judgedChanges = []change{
 	}},
 	// Where commits are slow, the lease clock runs ahead, so an outage counts against a lease.
 	{"slow-lease-clock-gains", simulation, `dead holder`, edits{
-		{"command/lease_clock.go", `min(passed, max(2*onTime-passed, maxTickMillis))`, `max(min(passed, onTime), 4*min(passed, c.commit))`},
+		{"internal/data/leaseclock/leaseclock.go", `min(passed, max(2*onTime-passed, maxTickMillis))`, `max(min(passed, onTime), 4*min(passed, c.Commit))`},
 	}},
 	// An election waits for the name server.
 	{"names-are-not-remembered", simulation, `writes go on`, edits{

@@ -4,7 +4,7 @@ package main
 var sizeChanges = []change{
 	// The time of an outage counts against a lease.
 	{"outage-counts-against-leases", "cluster/propose TestOutageDoesNotCountAgainstALease", `has taken the lock`, edits{
-		{"command/lease_clock.go", `return c.ticked - c.behind + counted`, `return now + 0*counted`},
+		{"internal/data/leaseclock/leaseclock.go", `return c.Ticked + rested - c.Behind + counted`, `return now + 0*counted`},
 	}},
 	// A lease ends although the cluster has just become unable to take its renewal.
 	{"lease-ends-without-a-tick", "cluster/propose TestRenewalThatIsHeldUpIsNotTooLate", `sent in time got`, edits{

@@ -35,7 +35,7 @@ var slowChanges = []change{
 	}},
 	// On slow disks, a dead holder's lease lasts twice as long.
 	{"lease-clock-loses-on-slow-disks", "internal/server TestLeaseEndsOnTimeOnSlowDisks", `has ended after`, edits{
-		{"command/lease_clock.go", `maxTickMillis + 2*c.commit`, `int64(maxTickMillis)`},
+		{"internal/data/leaseclock/leaseclock.go", `maxTickMillis + 2*c.Commit`, `int64(maxTickMillis)`},
 	}},
 	// Watchers hear nothing at a leader whose disk hangs, while another one takes writes.
 	{"hung-leader-keeps-watchers", "cluster TestWatcherLeavesALeaderWhoseDiskHangs", `still waits`, edits{
