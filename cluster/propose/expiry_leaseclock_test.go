@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -401,4 +402,20 @@ func TestLongLeaseEndsOnTimeAcrossOutages(t *testing.T) {
 			})
 		}
 	}
+}
+
+// For a moment, a new leader has heard only from a follower whose disk has hung earlier.
+func TestHangOfAFollowersDiskKeepsNoDeadHoldersLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var estimate atomic.Int64
+		l := sweepingLeader(t, func(o *Options) { o.SlowCommit = func() time.Duration { return time.Duration(estimate.Load()) } })
+		must(t, <-do(l.Proposer, put(string(keyspace.Level), fmt.Sprint(keyspace.LevelLeaseGrace))))
+		l.holdLock(3000)
+		estimate.Store(int64(7500 * time.Millisecond))
+		time.Sleep(2 * command.LeaseTick)
+		estimate.Store(0)
+		if time.Sleep(3 * time.Second); l.locked() {
+			t.Error("the lease has outlived its time")
+		}
+	})
 }

@@ -79,10 +79,17 @@ func (p *Proposer) tickLeaseClock(ctx context.Context, ticks *tickDelays) bool {
 		ticks.due = began.Add(command.LeaseTick - ticks.slack)
 		return true
 	}
-	if p.Propose(ctx, 1, 0, func(tx *Tx, _ int) { tx.refuse(command.TickSlowLeaseClock(ticking{tx, p}, spares, p.slowCommit())) }) != nil {
+	longest := ticks.longestCommit(began)
+	errs := p.Propose(ctx, 1, 0, func(tx *Tx, _ int) {
+		tx.refuse(command.TickSlowLeaseClock(ticking{tx, p}, spares, min(p.slowCommit(), longest)))
+	})
+	now := time.Now()
+	if took := now.Sub(began); took >= ticks.took || now.Sub(ticks.tookAt) > tickMemory {
+		ticks.took, ticks.tookAt = took, now
+	}
+	if errs != nil {
 		return false
 	}
-	now := time.Now()
 	ticks.longest, ticks.longestAt = ticks.worst(now)
 	pause := command.LeaseTick - ticks.slack
 	if p.gap() > 0 { // a tick in flight holds up no write
@@ -155,6 +162,21 @@ type tickDelays struct {
 	slack     time.Duration // a tick that is this late is on time
 	longest   time.Duration // the longest delay of late
 	longestAt time.Time     // when that delay ended
+	took      time.Duration // the longest time that a tick has taken in the last tickMemory
+	tookAt    time.Time     // when that tick ended
+}
+
+// tickMemory is how long a slow tick counts as evidence that commits are slow.
+const tickMemory = 30 * time.Second
+
+// longestCommit limits the time of a commit that a tick may store. That time is an estimate from what
+// the voters say of their disks. It is far too high while the only one that has answered remembers
+// a hang, and each lease would get twice as much grace, for four times as long.
+func (d tickDelays) longestCommit(now time.Time) time.Duration {
+	if now.Sub(d.tookAt) > tickMemory {
+		return 0
+	}
+	return 2 * d.took
 }
 
 // worst returns the longest delay in the last leaseGrace, and its end. It may be the delay of the

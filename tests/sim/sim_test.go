@@ -70,6 +70,7 @@ var keptSeeds = map[string]uint64{
 	"a judge misses the stalls of a distant leader":     261652002019, // also: a central leader that gets no large packets stays
 	"a busy leader that gets no large packets stays":    616567816238,
 	"a follower's small write waits for its users":      371735296913,
+	"a follower's hang delays the end of a lease":       895224859695,
 }
 
 func TestSeedGivesTheSameTrace(t *testing.T) {
