@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/triage"
+	"github.com/raftcask/raftcask/internal/data/wayback"
 )
 
 // This file has the method answer of each control request, in the order of control_messages.go.
@@ -62,9 +63,14 @@ func (req stateRequest) answer(ctx context.Context, n *Node, _ string, a *stateA
 			a.Impaired = cmp.Or(a.Impaired, s.transport.OutOfTouch(s.raft.State(), n.group.Slack()))
 		}
 		a.Clocks = n.group.clock.Read()
-		a.Level, a.LevelWaits = n.group.Level(), n.levels.waitsFor()
+		id := n.identity.Get()
+		a.Level, a.Promised = n.group.Level(), id.Format
+		if a.Level < n.levels.supported() {
+			a.Upgrade = &id.Upgrade
+		}
+		a.LevelWaits = n.levels.ask(*cmp.Or(req.Need, &wayback.Need{Level: a.Level + 1}))
 		a.Disk = n.diskState()
-		if h := n.identity.Get().Healing; h != nil {
+		if h := id.Healing; h != nil {
 			a.Replaces = h.Replaces
 		}
 		a.nodeReport = n.report()

@@ -49,7 +49,9 @@ type Group struct {
 
 	counters  Counters
 	voter     *confirm.Voter
-	lastLevel atomic.Int32 // see Level
+	lastLevel atomic.Int32           // see Level
+	levels    atomic.Pointer[levels] // nil until the node has them
+	firstTerm uint64                 // what the last process has left on the disk
 
 	// Each of these parts owns the state of one concern (DESIGN.md).
 	supervisor supervisor
@@ -148,6 +150,7 @@ func (g *Group) openStores() (err error) {
 	if g.stable, err = votes.OpenOn(&g.cfg.Host, filepath.Join(dir, "raft.db"), g.watch, g.fatal); err != nil {
 		return fmt.Errorf("open raft's term and vote: %w", err)
 	}
+	g.firstTerm = g.stable.Term()
 	if err := datadir.ClaimVotes(g.stable, dir, g.nodeID); err != nil {
 		return err
 	}
@@ -213,6 +216,9 @@ func (g *Group) close(ctx context.Context, handOver bool) error {
 	}
 	g.cancel()
 	g.supervisor.stop()
+	if l := g.levels.Load(); l != nil && handOver {
+		l.noteLastTerm()
+	}
 	return g.release()
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
+	"github.com/raftcask/raftcask/internal/data/wayback"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -108,7 +109,7 @@ func (m *membership) administer(ctx context.Context, req AdminRequest) (AdminRes
 	ctx, cancel := context.WithTimeout(ctx, m.group.AdminTime())
 	defer cancel()
 	result, err := m.carryOut(ctx, req)
-	if err == nil && result.Done && req.Op != AdminTransfer && req.Op != AdminPrefer {
+	if err == nil && result.Done && req.Op != AdminTransfer && req.Op != AdminPrefer && req.Op != wayback.Finalize {
 		if h := m.health(ctx); h != nil {
 			result.Message += "; " + h.String()
 			if zones := criticalZones(h, m.group.zoneOf); zones != nil {
@@ -132,6 +133,9 @@ func (m *membership) carryOut(ctx context.Context, req AdminRequest) (AdminResul
 	}
 	if req.Op == AdminPrefer {
 		return m.prefer(ctx, s, req.Zone)
+	}
+	if req.Op == wayback.Finalize {
+		return m.levels.finalize(ctx, s)
 	}
 	id := ""
 	if req.Node != "" || req.Op == AdminRemove {

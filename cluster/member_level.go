@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -13,11 +14,13 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/wayback"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // The feature level says which kinds of records and messages a cluster may use. It is a hidden key,
-// so it has a place in the log, and it never falls. The leader raises it in three steps:
+// so it has a place in the log, and it never falls. Package wayback says when it may rise. The
+// leader raises it in three steps:
 //
 //  1. It asks all members for the highest level that they support, standbys and read replicas too.
 //     A release without levels says nothing, which means 0.
@@ -34,11 +37,12 @@ type levels struct {
 	group    *Group
 	log      *slog.Logger
 	changing *wait.Mutex // membership.changing: no node joins while the level rises
-	wake     wait.Signal // wakes the membership loop, which calls raise
+	wake     wait.Signal // wakes the membership loop, which calls tend
 
-	stray    []byte                        // the stray that noStray found last; owned by the membership loop
-	obstacle atomic.Pointer[levelObstacle] // why this node did not raise the level when it last tried
-	reached  atomic.Int32                  // a level that the cluster is known to have
+	stray   []byte                       // the stray that noStray found last; changing guards it
+	outlook atomic.Pointer[levelOutlook] // what this node found when it last tried to raise the level
+	need    atomic.Pointer[wayback.Need] // for the next try
+	reached atomic.Int32                 // a level that the cluster is known to have
 }
 
 // Level returns the feature level in this node's data. If the record is damaged, it returns the
@@ -68,8 +72,38 @@ func (l *levels) check() error {
 		l.log.Warn("--max-level has no effect: this node has agreed to a higher feature level already, and a level never falls",
 			"max_level", l.group.cfg.MaxLevel, "level", promised)
 	}
+	supported, inCluster := l.supported(), l.group.clusterID() != ""
+	l.remember(func(u *wayback.Upgrade) { *u = u.Resume(supported, l.group.firstTerm, inCluster) })
 	return nil
 }
+
+// remember changes this node's record of its upgrade, which it has only while the level waits.
+func (l *levels) remember(change func(u *wayback.Upgrade)) {
+	waits := l.group.Level() < l.supported()
+	err := l.group.identity.Update(func(id *datadir.Identity) error {
+		if change(&id.Upgrade); !waits {
+			id.Upgrade = wayback.Upgrade{}
+		}
+		return nil
+	})
+	if err != nil {
+		l.log.Debug("cannot save since when this node is upgraded: the way back may stay open longer", "error", err)
+	}
+}
+
+// noteLastTerm is called when the group is closed. A handover has raised the term since the last
+// call of tend.
+func (l *levels) noteLastTerm() {
+	_ = l.group.identity.Update(func(id *datadir.Identity) error { // at worst, the wait begins again
+		if id.Upgrade.Level != 0 {
+			id.Upgrade.Term = l.group.stable.Term()
+		}
+		return nil
+	})
+}
+
+// now returns the time of the cluster's clock in ms, or 0 if this node does not know it.
+func (l *levels) now() int64 { return time.Duration(l.group.clock.Read().Cluster).Milliseconds() }
 
 // promise answers the leader's request to promise a level.
 func (l *levels) promise(level int, a *answerHead) error {
@@ -80,89 +114,141 @@ func (l *levels) promise(level int, a *answerHead) error {
 	return l.group.identity.Promise(level)
 }
 
-// levelObstacle is why a leader has not raised the level.
-type levelObstacle struct {
-	term   uint64
-	reason string
+// levelOutlook is why a leader has not raised the level.
+type levelOutlook struct {
+	term    uint64
+	present int    // the level then
+	highest int    // the level that could be reached; present if something stands in the way
+	reason  string // what stands in the way of a higher level than that
+	held    bool   // a member supports only the present level
+	until   int64  // when the way back closes, in ms of the cluster's clock; 0 if there is no such time
 }
 
-// raise raises the level as far as all members allow, if this node leads. Only the membership
-// loop calls it.
-func (l *levels) raise(ctx context.Context) {
-	s := l.group.instance()
-	if s == nil || l.group.Level() >= l.supported() {
-		return
+// tend raises the level if this node leads and the way back closes. Only the membership loop calls
+// it.
+func (l *levels) tend(ctx context.Context) {
+	need := l.need.Swap(nil) // a command that is refused now must not close the way back later
+	if s := l.group.instance(); s != nil && l.group.Level() < l.supported() {
+		_ = l.raise(ctx, s, need) // the outlook has the reason
 	}
+	term, now := l.group.term(), l.now()
+	held := l.latest().held
+	l.remember(func(u *wayback.Upgrade) {
+		switch {
+		case held:
+			u.Since = 0
+		case u.Since == 0:
+			u.Since = now
+		}
+		u.Term = term
+	})
+}
+
+// raise raises the level as far as all members allow, if the way back closes. need may be nil.
+func (l *levels) raise(ctx context.Context, s *raftInstance, need *wayback.Need) error {
 	term, ok := s.leading()
 	if !ok {
-		return
+		return l.group.notLeader()
 	}
 	l.changing.Lock()
 	defer l.changing.Unlock()
-	err := l.try(ctx, s, term)
-	if err == nil {
-		l.obstacle.Store(nil)
-		l.log.Info("raised the feature level: versions that lack it can no longer run in this cluster", "level", l.group.Level())
-		return
+	before, now := l.latest(), levelOutlook{term: term, present: l.group.Level()}
+	cause, err := l.try(ctx, s, need, &now)
+	if err != nil {
+		now.highest, now.reason, now.until = now.present, err.Error(), 0
 	}
-	now := &levelObstacle{term, err.Error()}
-	if before := l.obstacle.Swap(now); ctx.Err() == nil && (before == nil || *before != *now) {
-		l.log.Info("the feature level waits: it rises once every member answers and supports it", "level", l.group.Level(), "reason", err)
+	if ctx.Err() == nil {
+		l.outlook.Store(&now)
 	}
+	switch {
+	case err == nil && cause != "":
+		l.log.Info("raised the feature level: the way back is closed, and versions that lack the level can no longer run in this cluster",
+			"level", l.group.Level(), "because", cause)
+	case err == nil && before.until == 0:
+		l.log.Info("the upgrade can be rolled back: the feature level rises when a command needs it, with \"raftcask cluster finalize\", or at this time",
+			"level", now.present, "until", l.wayBackUntil().Format(time.RFC3339))
+	case err != nil && ctx.Err() == nil && before.reason != now.reason:
+		l.log.Info("the feature level waits: it can rise once every member answers and supports it", "level", now.present, "reason", err)
+	}
+	return err
 }
 
-// try takes the three steps. The caller must hold l.changing.
-func (l *levels) try(ctx context.Context, s *raftInstance, term uint64) error {
+// try fills the outlook in. If the way back closes, it takes the three steps and returns why. The
+// caller must hold l.changing.
+func (l *levels) try(ctx context.Context, s *raftInstance, need *wayback.Need, o *levelOutlook) (cause string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*changeTimeout)
 	defer cancel()
 	if err := s.changing.Acquire(ctx, 1); err != nil { // a change whose caller has given up may still add a node
-		return errors.New("the membership is changing")
+		return "", errors.New("the membership is changing")
 	}
 	defer s.changing.Release(1)
-	members, level, err := l.common(s.examine(ctx))
-	if err != nil {
-		return err
+	c := s.examine(ctx)
+	members := l.survey(c, o)
+	if o.highest <= o.present {
+		return "", errors.New(o.reason)
 	}
 	if err := l.noStray(); err != nil {
-		return err
+		return "", err
 	}
-	for r := range askAll(ctx, l.group.send, members, promiseRequest{Level: level}) {
+	cause, o.until = wayback.Judge(o.present, members, l.group.clock.Now().UnixMilli())
+	if need != nil && o.present < need.Level && need.Level <= o.highest {
+		cause = need.By + " needs it"
+	}
+	if cause == "" {
+		return "", nil
+	}
+	for r := range askAll(ctx, l.group.send, slices.Sorted(maps.Keys(c.answers)), promiseRequest{Level: o.highest}) {
 		if r.err != nil {
-			return fmt.Errorf("%s has not saved the level: %s", datadir.NameOf(r.id), shortReason(r.err))
+			return "", fmt.Errorf("%s has not saved the level: %s", datadir.NameOf(r.id), shortReason(r.err))
 		}
 		if !r.answer.OK {
-			return fmt.Errorf("%s has not saved the level: %s", datadir.NameOf(r.id), r.answer.Reason)
+			return "", fmt.Errorf("%s has not saved the level: %s", datadir.NameOf(r.id), r.answer.Reason)
 		}
 	}
-	return l.commit(ctx, s, term, level)
+	return cause, l.commit(ctx, s, o.term, o.highest)
 }
 
-// common returns the members, and the highest level that all of them support. If that is the
-// present level, the error names the members that hold it there.
-func (l *levels) common(c *census) (members []string, level int, err error) {
-	present, level := l.group.Level(), l.supported()
+// survey returns the members, and notes the highest level that all of them support, and who holds
+// the level there.
+func (l *levels) survey(c *census, o *levelOutlook) (members []wayback.Member) {
+	o.highest = l.supported()
+	for _, server := range c.servers {
+		o.highest = max(o.present, min(o.highest, c.answers[string(server.ID)].MaxLevel))
+	}
 	var reasons []string
 	for _, server := range c.servers {
-		id := string(server.ID)
-		members = append(members, id)
-		a, answers := c.answers[id]
+		name := datadir.NameOf(string(server.ID))
+		a, answers := c.answers[string(server.ID)]
 		switch {
 		case !answers:
-			reasons = append(reasons, datadir.NameOf(id)+" does not answer")
-		case a.MaxLevel <= present:
-			reasons = append(reasons, holdsLevel(datadir.NameOf(id), a.MaxLevel))
+			reasons = append(reasons, name+" does not answer")
+		case a.MaxLevel <= o.highest:
+			reasons, o.held = append(reasons, holdsLevel(name, a.MaxLevel)), o.held || a.MaxLevel <= o.present
 		}
-		level = min(level, a.MaxLevel)
+		founder := a.Prepared != nil && a.Prepared.ClusterID == a.ClusterID
+		members = append(members, wayback.Member{Upgrade: a.Upgrade, Promised: a.Promised, Founder: founder})
 	}
-	if len(reasons) > 0 {
-		slices.Sort(reasons)
-		return nil, 0, errors.New(strings.Join(reasons, "; "))
-	}
-	return members, level, nil
+	slices.Sort(reasons)
+	o.reason = strings.Join(reasons, "; ")
+	return members
 }
 
 func holdsLevel(name string, level int) string {
 	return fmt.Sprintf("%s supports only level %d (an older version, or --max-level)", name, level)
+}
+
+// finalize closes the way back for an operator.
+func (l *levels) finalize(ctx context.Context, s *raftInstance) (AdminResult, error) {
+	if level := l.group.Level(); level < keyspace.KnownLevel {
+		err := l.raise(ctx, s, &wayback.Need{Level: level + 1, By: `"raftcask cluster finalize"`})
+		if l.group.Level() == level && (errors.Is(err, ErrNotLeader) || errors.Is(err, ErrNoLeader)) {
+			return AdminResult{}, err
+		}
+		if l.group.Level() == level {
+			return AdminResult{}, fmt.Errorf("%w: the feature level stays at %d: %w", ErrNotApplied, level, err)
+		}
+	}
+	return AdminResult{Done: true, Message: fmt.Sprintf("the feature level is %d, and there is no way back to an earlier version", l.group.Level())}, nil
 }
 
 // commit writes the level. Clients may have stored a stray meanwhile, and in another term the
@@ -205,20 +291,62 @@ func (l *levels) noStray() error {
 	return fmt.Errorf("the key %.200q begins with the reserved prefix %q: rename or delete it (such keys: %d)", l.stray, keyspace.Prefix, strays)
 }
 
-// waitsFor returns why this node, if it leads, keeps the level below the highest that it knows.
-// The result is empty if nothing stands in the way, or if the node has not found that out yet.
-func (l *levels) waitsFor() string {
-	term, level := l.group.LeaderTerm(), l.group.Level()
-	if term == 0 || level >= keyspace.KnownLevel {
+// latest returns the outlook if this node leads and has one for the present level, and otherwise the
+// zero value.
+func (l *levels) latest() levelOutlook {
+	if o := l.outlook.Load(); o != nil && o.term == l.group.LeaderTerm() && o.present == l.group.Level() {
+		return *o
+	}
+	return levelOutlook{}
+}
+
+// waitsFor returns why this node, if it leads, cannot reach a level. The result is empty if nothing
+// stands in the way, or if the node has not found that out yet.
+func (l *levels) waitsFor(level int) string {
+	if l.group.LeaderTerm() == 0 || level > keyspace.KnownLevel || level <= l.group.Level() {
 		return ""
 	}
-	if level >= l.supported() {
+	if level > l.supported() {
 		return holdsLevel(datadir.NameOf(l.group.nodeID), l.supported())
 	}
-	if o := l.obstacle.Load(); o != nil && o.term == term {
+	if o := l.latest(); level > o.highest {
 		return o.reason
 	}
 	return ""
+}
+
+// wayBackUntil returns the time of day at which this node, if it leads, will raise the level. That
+// is the zero value while something stands in the way.
+func (l *levels) wayBackUntil() time.Time {
+	until := l.latest().until
+	if until == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(until).Add(l.group.ClockCorrection()).UTC().Truncate(time.Second)
+}
+
+// ask returns why this node, if it leads, will not have a level in a moment, or "". If a command
+// needs the level and nothing stands in the way, the level rises.
+func (l *levels) ask(need wayback.Need) (refusal string) {
+	if l.group.LeaderTerm() == 0 || need.Level <= l.group.Level() {
+		return ""
+	}
+	if refusal = l.waitsFor(need.Level); refusal != "" {
+		return refusal
+	}
+	if need.By != "" {
+		l.need.Store(&need)
+		l.wake.Notify()
+	} else if l.latest().until != 0 {
+		return `the upgrade can still be rolled back; "raftcask cluster finalize" ends that`
+	}
+	return ""
+}
+
+// WantLevel reports whether a command that has found the level too low should wait for it.
+func (s awakeStore) WantLevel(need wayback.Need) bool {
+	l := s.instance.group.levels.Load()
+	return l != nil && need.Level <= keyspace.KnownLevel && l.ask(need) == ""
 }
 
 // refusal returns why this leader does not add a node that supports at most the given level,
@@ -233,16 +361,17 @@ func (l *levels) refusal(supported int) string {
 }
 
 // NeedLevel returns nil if the cluster has reached a feature level. Otherwise the error names the
-// nodes or the key that hold the level back. A new cluster reaches its level within moments, and
-// NeedLevel waits for that until ctx ends.
+// nodes or the key that hold the level back. A new cluster reaches its level within moments, and so
+// does an upgraded one for a command (wayback.For). NeedLevel waits for that until ctx ends.
 func (n *Node) NeedLevel(ctx context.Context, level int) error { return n.levels.await(ctx, level) }
 
 func (l *levels) await(ctx context.Context, level int) error {
 	for int(l.reached.Load()) < level {
+		need := wayback.Need{Level: level, By: wayback.By(ctx)}
 		a := stateAnswer{Level: l.group.Level()}
 		if leader, _, _, ok := l.group.Leader(); ok && a.Level < level {
 			var err error
-			if a, err = ask(ctx, l.group.send, leader, stateRequest{}); err == nil && a.MaxLevel < level && a.LevelWaits == "" {
+			if a, err = ask(ctx, l.group.send, leader, stateRequest{Need: &need}); err == nil && a.MaxLevel < level && a.LevelWaits == "" {
 				a.LevelWaits = holdsLevel(datadir.NameOf(leader), a.MaxLevel)
 			}
 		}
@@ -269,6 +398,9 @@ func (c *ClusterStatus) noteLevel() {
 	for _, st := range c.Nodes {
 		c.Level = max(c.Level, st.Level)
 		c.LevelWaits += st.LevelWaits // only the leader has one
+		if st.WayBackUntil.After(c.WayBackUntil) {
+			c.WayBackUntil = st.WayBackUntil
+		}
 	}
 	for _, st := range c.Nodes {
 		if st.Role != RoleUnreachable && st.MaxLevel <= c.Level {
@@ -277,7 +409,7 @@ func (c *ClusterStatus) noteLevel() {
 	}
 	leaderHolds := slices.ContainsFunc(c.Nodes, func(st Status) bool { return st.Role == RoleLeader && st.MaxLevel <= c.Level })
 	if c.Level >= keyspace.KnownLevel {
-		c.LevelWaits = ""
+		c.LevelWaits, c.WayBackUntil = "", time.Time{}
 	} else if leaderHolds { // such a leader does not ask the others
 		c.LevelWaits = strings.Join(reasons, "; ")
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/wayback"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
@@ -48,6 +49,21 @@ func (l *heldLevels) release(c *testCluster) {
 	c.restart(n)
 }
 
+// needed returns the context of a command that needs the level.
+func needed(t testing.TB) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(wayback.For(t.Context(), "a test"), time.Second)
+}
+
+// finalize is awaitLevel for a cluster that was upgraded.
+func (c *testCluster) finalize() {
+	c.t.Helper()
+	clustertest.Until(c.t, time.Minute, func() error {
+		_, err := c.leader().Administer(c.t.Context(), AdminRequest{Op: wayback.Finalize})
+		return err
+	})
+	c.awaitLevel()
+}
+
 // awaitLevel waits until all running nodes have the highest level, and checks their promises.
 func (c *testCluster) awaitLevel() {
 	c.t.Helper()
@@ -64,7 +80,7 @@ func (c *testCluster) awaitWaiting(reason string) {
 	c.t.Helper()
 	for _, n := range c.running() {
 		clustertest.Until(c.t, time.Minute, func() error {
-			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+			ctx, cancel := needed(c.t)
 			defer cancel()
 			err, status := n.NeedLevel(ctx, 1), n.ClusterStatus(context.Background())
 			if err == nil || status.Level != 0 {
@@ -121,7 +137,7 @@ func TestLevelWaitsForEveryMember(t *testing.T) {
 	}
 	l.held.Store("")
 	c.restart(standby)
-	c.awaitLevel()
+	c.finalize()
 }
 
 func TestNodeBelowTheLevelCannotJoin(t *testing.T) {
@@ -169,7 +185,7 @@ func TestLevelWaitsForAStray(t *testing.T) {
 	clustertest.Until(t, time.Minute, func() error {
 		return errors.Join(c.leader().group.Propose(t.Context(), 1, 0, func(tx *Tx, _ int) { _ = tx.Delete([]byte(stray)) })...)
 	})
-	c.awaitLevel()
+	c.finalize()
 }
 
 // TestStrayThatArrivesWithThePromisesIsNotHidden: the leader has already looked for strays.
@@ -191,7 +207,8 @@ func TestStrayThatArrivesWithThePromisesIsNotHidden(t *testing.T) {
 }
 
 // TestCrashAtEachStepOfRaisingTheLevel stops all nodes without a handover. Whatever promises they
-// have saved by then, they start again, keep their data, and reach the level.
+// have saved by then, they start again and keep their data. A promise has closed the way back, so
+// the level rises by itself then.
 func TestCrashAtEachStepOfRaisingTheLevel(t *testing.T) {
 	t.Parallel()
 	for _, step := range []struct {
@@ -230,6 +247,9 @@ func TestCrashAtEachStepOfRaisingTheLevel(t *testing.T) {
 			c.mustStart(nodes[0].id, nodes[0].peerAddr, 3)
 			c.restart(nodes[1])
 			c.restart(nodes[2])
+			if step.promised == nil {
+				c.finalize()
+			}
 			c.awaitLevel()
 			for _, n := range c.running() {
 				c.awaitValue(n, "k", "v")

@@ -133,6 +133,7 @@ func openNode(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n.levels = &levels{group: n.group, log: n.log, wake: n.wake}
+	n.group.levels.Store(n.levels)
 	n.members = newMembership(n.group, n.levels)
 	n.levels.changing = &n.members.changing
 	if err := n.levels.check(); err != nil {
@@ -229,7 +230,7 @@ func (n *Node) membershipLoop() {
 			n.noteJoined()
 			n.sayOutgrown()
 			n.members.reconcile(n.ctx)
-			n.levels.raise(n.ctx)
+			n.levels.tend(n.ctx)
 			n.tend(n.ctx)
 		}
 		pause := n.cfg.Timing.Reconcile

@@ -55,7 +55,7 @@ func TestMachineThatWasSetBackToAnEarlierReleaseLosesNoWrite(t *testing.T) {
 	l.held.Store("")
 	nodes = c.startAgain(nodes...)
 	restored, away := nodes[0], nodes[2]
-	c.awaitLevel()
+	c.finalize()
 	mark := restored.group.mark()
 	clustertest.While(t, "n3 has saved no mark of n1", func() bool {
 		away.ClusterStatus(t.Context())

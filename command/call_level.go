@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/wayback"
 )
 
 // level is the option for Spec.Level.
@@ -33,6 +34,13 @@ func (s *Spec) Early(args [][]byte) *Reply {
 		return nil
 	}
 	return s.early(args)
+}
+
+// lacksLevel is LevelTooLow for a command that is being evaluated. If the level can rise, the leader
+// takes the whole transaction or script back, and runs it again then.
+func lacksLevel(tx Tx, name string, level int) Reply {
+	wayback.Needs(inDatabase(tx, 0), wayback.Need{Level: level, By: strings.ToUpper(name)})
+	return *LevelTooLow(&Spec{Name: name, Level: level}, `"raftcask cluster status" says why`)
 }
 
 // LevelTooLow is the reply to a command whose feature level the cluster has not reached. The reason

@@ -34,7 +34,6 @@
 package command
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -207,7 +206,10 @@ func (c *Call) Run(tx Tx, scripts Interpreter) (reply Reply) {
 	case c.Spec == transaction:
 		return runTransaction(tx, scripts, c.Args)
 	case c.Spec.Level > 0 && levelOf(tx) < c.Spec.Level:
-		return *cmp.Or(c.Spec.Early(c.Args), LevelTooLow(c.Spec, `"raftcask cluster status" says why`))
+		if early := c.Spec.Early(c.Args); early != nil {
+			return *early
+		}
+		return lacksLevel(tx, c.Spec.Name, c.Spec.Level)
 	case c.namesHidden(tx):
 		return *errReserved()
 	case c.DB != 0 && !c.Spec.Script:

@@ -203,6 +203,7 @@ func (r etcdRecords) StopTimer(id []byte) error   { return stopTimer(r.tx, id) }
 func (r etcdRecords) Crowded() bool               { return claimOf(r.tx).Crowded() }
 func (r etcdRecords) Now() int64                  { return leaseNow(r.tx) }
 
+func (r etcdRecords) NeedLevel(name string, level int)         { lacksLevel(r.tx, name, level) }
 func (r etcdRecords) StartTimer(id []byte, millis int64) int64 { return startTimer(r.tx, id, millis) }
 func (r etcdRecords) Renew(id []byte, millis int64) bool       { return renewApart(r.tx, id, millis) }
 func (r etcdRecords) RenewedUntil(id []byte) int64             { return renewedUntil(r.tx, id) }

@@ -44,6 +44,7 @@ var nodeRows = []*Spec{
 		row("raftcask|remove", 3, Server, admin, noKeys, "server", "7.4.0", "id", "Take a node out of the cluster.", nil, Audited, Repeated, Administration),
 		row("raftcask|transfer", -2, Server, admin, noKeys, "server", "7.4.0", "[id]", "Let another node lead.", nil, Audited, Repeated, Administration),
 		row("raftcask|prefer", 3, Server, admin, noKeys, "server", "7.4.0", "zone", "Keep the leader in a zone. An empty name ends the preference.", nil, Audited, Repeated, Administration),
+		row("raftcask|finalize", 2, Server, admin, noKeys, "server", "7.4.0", "", "End an upgrade: raise the feature level, which closes the way back.", nil, Audited, Repeated, Administration),
 		row("raftcask|replace", -4, Server, admin, noKeys, "server", "7.4.0", "old new [AGAIN]", "Take a node out once a new one votes; ask again with AGAIN until it is done.", nil, Audited, Repeated, Administration),
 		row("raftcask|rotate-secret", -2, Server, admin, noKeys, "server", "7.4.0", "[AGAIN]", "Give all nodes a new secret; ask again with AGAIN until it is done.", nil, Audited, Repeated, Administration),
 		row("raftcask|read", -4, Server, "loading stale", noKeys, "server", "7.4.0", "max-staleness-ms|ANY command [arg ...]", "Read from this node's own data; the reply is the age of the data in ms, and the reply of the command.", nil, wraps(3)),

@@ -23,6 +23,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/wayback"
 	"github.com/raftcask/raftcask/internal/sys/headroom"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
@@ -329,7 +330,7 @@ func (p *Proposer) endLong(l *long) {
 
 // AwaitLong returns true when the long command with an id has ended, and false if ctx ends first.
 func (p *Proposer) AwaitLong(ctx context.Context, id uint64) bool {
-	if id == headroom.AwaitsRoom {
+	if id == headroom.AwaitsRoom || id == wayback.AwaitsLevel {
 		return wait.For(ctx, roomPause)
 	}
 	l := p.long.running.Load()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/tree"
+	"github.com/raftcask/raftcask/internal/data/wayback"
 	"github.com/raftcask/raftcask/internal/sys/headroom"
 )
 
@@ -37,7 +38,8 @@ type AttemptResult struct {
 	// Slow: the command must run again, with ProposeLong.
 	Slow bool
 	// HeldBy is the id of a long command whose key the command would write, or stands for garbage
-	// that fills the memory. The command must be proposed again after AwaitLong.
+	// that fills the memory, or for a feature level. The command must be proposed again after
+	// AwaitLong.
 	HeldBy uint64
 	// Damaged: the command has met damage, and must be sent to the next leader.
 	Damaged bool
@@ -61,7 +63,7 @@ func (tx *Tx) Attempt(fn func()) (v AttemptResult) {
 	a := &tx.attempt
 	*a = attempt{active: true, nextLook: freeSteps, firstBytes: tx.entry.bytes()}
 	first := len(tx.entry.effects)
-	tx.attempted = true
+	tx.attempted, tx.listener = true, wayback.Listen((*hearing)(tx))
 	tx.interruptibly(fn)
 	a.active = false
 	if tx.lacksHeadroom() {
@@ -74,6 +76,8 @@ func (tx *Tx) Attempt(fn func()) (v AttemptResult) {
 	switch {
 	case errors.Is(tx.refusal, errDamaged):
 		v.Damaged = true
+	case tx.awaitsLevel:
+		v.HeldBy = wayback.AwaitsLevel
 	case a.stopped:
 		v.Slow, tx.entry.closed = true, true
 	case tx.err == nil && tx.refusal == nil && errors.Is(tx.takeMemory(first), errAwaitsRoom):
@@ -89,6 +93,20 @@ func (tx *Tx) Attempt(fn func()) (v AttemptResult) {
 	tx.overlay.rollback(tx.entry, 0)
 	tx.beginOp()
 	return v
+}
+
+// hearing is a Tx that hears of needs. It keeps the method out of the released type.
+type hearing Tx
+
+// Hear has the operation taken back if the level that it lacks can be reached. Otherwise the
+// command's own refusal stands.
+func (h *hearing) Hear(need wayback.Need) {
+	tx := (*Tx)(h)
+	leader, ok := tx.engine().(interface{ WantLevel(need wayback.Need) bool })
+	if ok && leader.WantLevel(need) {
+		tx.awaitsLevel = true
+		tx.refuse(fmt.Errorf("the feature level rises for %s; try again", need.By)) // nothing holds a long command
+	}
 }
 
 // interruptibly calls fn, and catches the interruption if fn does not.

@@ -14,6 +14,7 @@ import (
 	"github.com/raftcask/raftcask/internal/data/mvcc"
 	"github.com/raftcask/raftcask/internal/data/note"
 	"github.com/raftcask/raftcask/internal/data/receipt"
+	"github.com/raftcask/raftcask/internal/data/wayback"
 	"github.com/raftcask/raftcask/internal/sys/headroom"
 )
 
@@ -65,14 +66,20 @@ type Tx struct {
 	attempted bool // this operation is a client's command
 	claim     headroom.Claim
 	holder    // of claim
+
+	awaitsLevel bool // this operation needs a feature level that is about to be reached
+	listener         // see hearing
 }
 
-// holder keeps the name of the embedded field unexported.
-type holder = headroom.Holder
+// These keep the names of the embedded fields unexported.
+type (
+	holder   = headroom.Holder
+	listener = wayback.Listener
+)
 
 // beginOp forgets the last operation.
 func (tx *Tx) beginOp() {
-	tx.before, tx.stages = original{}, false
+	tx.before, tx.stages, tx.awaitsLevel = original{}, false, false
 	tx.attempted, tx.memory.judged, tx.claim.Rank = false, false, headroom.Ordinary
 	tx.err, tx.refusal, tx.scanned, tx.renewals, tx.floor = nil, nil, nil, nil, 0
 	tx.grows, tx.cleared, tx.wrote, tx.admitted, tx.expiring = false, false, false, false, false

@@ -23,7 +23,7 @@ func (c *Client) checkDatabase(r Request) *command.Reply {
 	if r.call.DB == 0 {
 		return nil
 	}
-	if err := c.needLevel(keyspace.LevelDatabases); err != nil {
+	if err := c.needLevel(keyspace.LevelDatabases, "select"); err != nil {
 		return new(command.Err(fmt.Sprintf("ERR not applied: database %d needs feature level 1, which the cluster has not reached: %v", r.call.DB, err)))
 	}
 	return nil

@@ -4,10 +4,12 @@ import (
 	"context"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/data/wayback"
 )
 
 // Batch has commands on data that run together, in order. The zero value is empty.
@@ -53,17 +55,19 @@ const levelWait = time.Second
 type knownLevel struct {
 	took    time.Duration
 	level   int
+	needed  bool  // a command that needs the level would get the same refusal
 	silent  bool  // the refusal says only that no leader has answered
 	refusal error // why the cluster lacks that level; nil if no level was refused
 }
 
-// needLevel returns why the cluster has not reached a feature level, or nil if it has.
-func (c *Client) needLevel(level int) error {
+// needLevel returns why the cluster has not reached a feature level, or nil if it has. If it can, the
+// cluster raises its level for the command with the given name. An empty name only asks.
+func (c *Client) needLevel(level int, by string) error {
 	if level <= c.reached {
 		return nil
 	}
 	q := &c.levels
-	if q.refusal != nil && level >= q.level {
+	if q.refusal != nil && level >= q.level && (by == "" || q.needed) {
 		return q.refusal
 	}
 	begin := time.Now()
@@ -71,11 +75,12 @@ func (c *Client) needLevel(level int) error {
 	c.arrive(arrived, nil, Mode{})
 	ctx, cancel := context.WithTimeout(c.ctx, min(levelWait, time.Until(c.budget.Deadline())))
 	defer cancel()
-	err := c.d.backend.NeedLevel(ctx, level)
+	by = strings.ToUpper(by)
+	err := c.d.backend.NeedLevel(wayback.For(ctx, by), level)
 	silent := err != nil && ctx.Err() != nil
 	if silent {
 		c.hold(arrived, func(ctx context.Context) bool {
-			err = c.d.backend.NeedLevel(ctx, level)
+			err = c.d.backend.NeedLevel(wayback.For(ctx, by), level)
 			silent = err != nil && ctx.Err() != nil
 			return true
 		})
@@ -85,7 +90,7 @@ func (c *Client) needLevel(level int) error {
 		q.took += time.Since(begin)
 	}
 	if err != nil {
-		q.level, q.refusal, q.silent = level, err, silent
+		q.level, q.refusal, q.silent, q.needed = level, err, silent, by != "" || silent
 		return err
 	}
 	c.reached = level
@@ -104,8 +109,12 @@ func (c *Client) lacksLevel(spec *command.Spec, err error) *command.Reply {
 // Check returns the reply to a command on data whose keys or values are not allowed, or whose
 // feature level the cluster has not reached. Otherwise it returns nil. Add checks this too.
 func (c *Client) Check(r Request) *command.Reply {
-	if level := r.call.Spec.Level; level > 0 {
-		if err := c.needLevel(level); err != nil {
+	if level := r.call.Spec.Level; level > c.reached {
+		by := r.call.Spec.Name
+		if r.call.Spec.Early(r.call.Args) != nil { // it has an answer below its level too
+			by = ""
+		}
+		if err := c.needLevel(level, by); err != nil {
 			if early := c.Early(r); early != nil {
 				return early
 			}
@@ -121,7 +130,7 @@ func (c *Client) Check(r Request) *command.Reply {
 // Early returns command.Spec.Early if the cluster is known to be below the command's feature level,
 // and otherwise nil. Unlike the other replies of Check, this one is no refusal.
 func (c *Client) Early(r Request) *command.Reply {
-	if c.needLevel(r.call.Spec.Level) == nil || c.levels.silent {
+	if c.needLevel(r.call.Spec.Level, "") == nil || c.levels.silent {
 		return nil
 	}
 	return r.call.Spec.Early(r.call.Args)

@@ -95,6 +95,7 @@ func TestSubscribersAreCountedOnceTheLastOldNodeIsUpgraded(t *testing.T) {
 	wantPayload(t, onOld, "m")
 	wantPayload(t, onOne, "m")
 	changeProgram(t, c, old, "")
+	finalize(t, two)
 	awaitReply(t, two, "PUBSUB NUMSUB news", "[news 1]")
 }
 

@@ -50,6 +50,15 @@ func awaitStatus(t *testing.T, n *harness.Node, want string) {
 	})
 }
 
+const wayBackIsOpen = "the way back is open until"
+
+// finalize ends an upgrade.
+func finalize(t *testing.T, n *harness.Node) {
+	t.Helper()
+	awaitStatus(t, n, wayBackIsOpen)
+	mustSay(t, 0, "the feature level is 6", "cluster", "finalize", "--addr", n.Resp)
+}
+
 // useOldFeatures sends each node, whatever its version, what release 0.2 offers.
 func useOldFeatures(t *testing.T, c *harness.Cluster) {
 	t.Helper()
@@ -92,10 +101,11 @@ func TestRollingUpgradeLosesNoCall(t *testing.T) {
 		}
 	}
 	changeProgram(t, c, last, "")
-	awaitStatus(t, last, "feature level 6")
+	awaitStatus(t, last, wayBackIsOpen)
 	if reply := last.Ask("DELPREFIX", "nothing"); reply != int64(0) {
 		t.Errorf("a new command: %v", reply)
 	}
+	awaitStatus(t, last, "feature level 6")
 	useOldFeatures(t, c)
 	load.WaitForProgress(t, 200)
 	load.StopAndCheckAll(t, c.Nodes...)
@@ -196,7 +206,7 @@ func TestKeyWithTheReservedPrefixStaysReadable(t *testing.T) {
 	expect(fmt.Sprintf("[1 [%s] %[1]s [0 [%[1]s]]]", key), all...)
 	expect("[1 OK]", []string{"GET", key}, []string{"RENAME", key, "mine"})
 
-	awaitStatus(t, n, "feature level 6")
+	finalize(t, n)
 	expect("[1 [mine] mine [0 [mine]]]", all...)
 	for _, args := range [][]string{{"GET", key}, {"SET", key, "2"}, {"RENAME", "mine", key}, {"EVAL", "return redis.call('set', ARGV[1], 2)", "0", key}} {
 		if reply := fmt.Sprint(n.Ask(args...)); !strings.Contains(reply, "this key is reserved") {
@@ -253,7 +263,7 @@ func TestRollingUpgradeFromCollections(t *testing.T) {
 		awaitStatus(t, first, "the next level waits: n3 supports only level 1")
 	}
 	changeProgram(t, c, last, "")
-	awaitStatus(t, last, "feature level 6")
+	finalize(t, last)
 	useLevelOne()
 	last.Ask("LEASE", "REVOKE", lease)
 	load.WaitForProgress(t, 200)
@@ -310,7 +320,7 @@ func TestRollingUpgradeFromEtcdsAPIAndBack(t *testing.T) {
 	}
 	awaitStatus(t, first, "the next level waits: n3 supports only level 2")
 	changeProgram(t, c, last, "")
-	awaitStatus(t, last, "feature level 6")
+	finalize(t, last)
 	useLevelTwo()
 	load.WaitForProgress(t, 200)
 	load.StopAndCheckAll(t, c.Nodes...)
@@ -331,6 +341,50 @@ func TestRollingUpgradeFromZonesAndBack(t *testing.T) {
 // TestRollingUpgradeFromBitmapsAndBack is the same for release 0.7, which has feature level 5.
 func TestRollingUpgradeFromBitmapsAndBack(t *testing.T) {
 	upgradeAndGoBack(t, "0.7", 5)
+}
+
+// TestUpgradeIsRolledBackWithoutPreparation: nobody sets a flag. The last release opens the data of all
+// nodes, and a backup that the new version has made.
+func TestUpgradeIsRolledBackWithoutPreparation(t *testing.T) {
+	t.Parallel()
+	old, c := harness.Release(t, "0.7"), harness.NewCluster(t, 3)
+	for _, n := range c.Nodes {
+		n.Program = old
+	}
+	c.StartAll()
+	c.WaitReady()
+	first := c.Nodes[0]
+	awaitStatus(t, first, "feature level 5")
+	load := harness.StartWriters(t, c, harness.WriterCount)
+	const members = 3000 // so many that level 6 would keep the sorted set in another form
+	rounds := 0
+	roll := func(program string) {
+		t.Helper()
+		for _, n := range c.Nodes {
+			load.WaitForProgress(t, 100)
+			changeProgram(t, c, n, program)
+		}
+		useOldFeatures(t, c)
+		rounds++
+		script := fmt.Sprintf("for i = 1, %d do redis.call('zadd', KEYS[1], i * 7 %% 1000, ARGV[1] .. '-' .. i) end return redis.call('zcount', KEYS[1], 0, 1000)", members)
+		wantReply(t, first.Ask("EVAL", script, "1", "scores", fmt.Sprint(rounds)), int64(rounds*members))
+		lease := fmt.Sprint(first.Ask("LEASE", "GRANT", "3600000"))
+		wantReply(t, fmt.Sprint(first.Ask("SET", fmt.Sprint("leased", rounds), "v", "LEASE", lease)), "OK")
+	}
+	roll("")
+	awaitStatus(t, first, wayBackIsOpen)
+	c.MustWrite("k", 20, c.Nodes...)
+	backUp(t, filepath.Join(c.Dir, "backup"), c.AddrList())
+	if o := bash(t, c, old+" restore backup by-old --id r1"); o.Code != 0 {
+		t.Errorf("the last release refuses the backup: %v", o)
+	}
+	roll(old)
+	roll("")
+	finalize(t, first)
+	load.WaitForProgress(t, 100)
+	wantReply(t, first.Ask("DEL", "scores", "leased1", "leased2", "leased3"), int64(4))
+	load.StopAndCheckAll(t, c.Nodes...)
+	c.MustHave("k", 20, startRestored(t, c, filepath.Join(c.Dir, "backup"), "r1", old))
 }
 
 func TestMoveThatLeavesKeysOutAsksAnOldClusterToUpgrade(t *testing.T) {
@@ -374,7 +428,7 @@ func upgradeAndGoBack(t *testing.T, release string, level int) {
 		}
 	}
 	load.WaitForProgress(t, 200)
-	changeProgram(t, c, first, "", fmt.Sprint("--max-level=", level))
+	changeProgram(t, c, first, "")
 	for _, leader := range []*harness.Node{last, first} {
 		c.MustChange("transfer", leader.ID, "--addr", first.Resp)
 		useLevelThree()
@@ -385,6 +439,7 @@ func upgradeAndGoBack(t *testing.T, release string, level int) {
 	for _, n := range c.Nodes {
 		changeProgram(t, c, n, "")
 	}
+	finalize(t, last)
 	useLevelThree()
 	load.WaitForProgress(t, 200)
 	load.StopAndCheckAll(t, c.Nodes...)

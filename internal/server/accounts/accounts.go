@@ -22,6 +22,7 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/data/wayback"
 	"github.com/raftcask/raftcask/internal/server/executor"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
@@ -384,7 +385,7 @@ func (a *Accounts) checkLevel(ctx context.Context, rules []string) *command.Repl
 		if spec == nil {
 			continue
 		}
-		if err := a.node.NeedLevel(ctx, spec.Level); err != nil {
+		if err := a.node.NeedLevel(wayback.For(ctx, "a rule for "+spec.Name), spec.Level); err != nil {
 			return command.LevelTooLow(spec, err.Error())
 		}
 	}

@@ -5,11 +5,12 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/data/wayback"
 )
 
 // AnswerEtcd runs ETCD AUTH. Earlier versions cannot read users with roles.
 func (a *Accounts) AnswerEtcd(ctx context.Context, call command.Call) command.Reply {
-	if err := a.node.NeedLevel(ctx, call.Spec.Level); err != nil {
+	if err := a.node.NeedLevel(wayback.For(ctx, "a change of etcd's users"), call.Spec.Level); err != nil {
 		return *command.LevelTooLow(call.Spec, err.Error())
 	}
 	args := make([]string, len(call.Args)-2)

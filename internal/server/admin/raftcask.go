@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/wayback"
 	"github.com/raftcask/raftcask/internal/server/executor"
 	"github.com/raftcask/raftcask/internal/server/secrets"
 	"github.com/raftcask/raftcask/internal/sys/wait"
@@ -39,6 +40,7 @@ var subcommands = map[string]subcommand{
 	"remove":        {changeBudget, (*Commands).remove},
 	"transfer":      {changeBudget, (*Commands).transfer},
 	"prefer":        {changeBudget, (*Commands).prefer},
+	"finalize":      {changeBudget, (*Commands).finalize},
 	"replace":       {changeBudget, (*Commands).replace},
 	"rotate-secret": {changeBudget, (*Commands).rotateSecret},
 }
@@ -177,6 +179,10 @@ func (s *Commands) prefer(ctx context.Context, args [][]byte) (any, error) {
 		return nil, err
 	}
 	return s.administer(ctx, cluster.AdminRequest{Op: cluster.AdminPrefer, Zone: zone})
+}
+
+func (s *Commands) finalize(ctx context.Context, _ [][]byte) (any, error) {
+	return s.administer(ctx, cluster.AdminRequest{Op: wayback.Finalize})
 }
 
 func (s *Commands) replace(ctx context.Context, args [][]byte) (any, error) {

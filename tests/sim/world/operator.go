@@ -242,7 +242,7 @@ func (w *world) traceWrite() bool {
 	return w.send(m, "RAFTCASK", "TRACE", "START", "traced") && w.send(m, "SET", "traced", "1") && w.send(m, "RAFTCASK", "TRACE", "END", "traced")
 }
 
-// restartAll restarts one node at a time, with the highest feature level.
+// restartAll restarts one node at a time, with the highest feature level, and ends the upgrade.
 func (w *world) restartAll() bool {
 	for _, m := range w.machines {
 		if poll(20*time.Second, w.allReady) != nil {
@@ -257,6 +257,9 @@ func (w *world) restartAll() bool {
 			p.stop()
 		}
 		time.Sleep(time.Second)
+	}
+	if w.plan.upgrade && poll(20*time.Second, w.allReady) == nil {
+		w.send(w.anyMachine(), "RAFTCASK", "FINALIZE") // after a fault, the next restart tries again
 	}
 	return true
 }

@@ -70,6 +70,13 @@ process ends. The command is refused if the remaining voters could not accept wr
 node comes back only as a new one, with --join and an empty directory.`, func([]string) []any { return []any{"LEAVE"} })
 }
 
+func newClusterFinalize() *cobra.Command {
+	return newChange(cli.Connection{}, "finalize", "End an upgrade, and close the way back", `Raise the feature level now. After that, the earlier version can open neither the data nor
+new backups. Without this command, the level rises when a command needs it, or seven days
+after the last node was upgraded. The command is refused while a member is down, runs an
+earlier version, or has a lower --max-level.`, func([]string) []any { return []any{"FINALIZE"} })
+}
+
 func newClusterReplace() *cobra.Command {
 	c := cli.Connection{Patient: true}
 	limit := 10 * time.Minute

@@ -20,7 +20,7 @@ func NewCluster() *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:   "cluster",
 		Short: "Look at a cluster, and change who is in it",
-	}, newClusterInit(), newClusterStatus(), newClusterMembers(), newClusterRemove(), newClusterTransfer(), newClusterPrefer(), newClusterLeave(), newClusterReplace(), newClusterRotate())
+	}, newClusterInit(), newClusterStatus(), newClusterMembers(), newClusterRemove(), newClusterTransfer(), newClusterPrefer(), newClusterLeave(), newClusterReplace(), newClusterRotate(), newClusterFinalize())
 }
 
 // askJSON sends a subcommand of RAFTCASK and reads its answer into v.

@@ -113,7 +113,9 @@ func (e *exam) elections() string {
 func (e *exam) versions() string {
 	level, highest, waits := 0, 0, ""
 	versions := groups{}
+	var until time.Time
 	for _, n := range e.nodes {
+		until = cmp.Or(until, n.WayBackUntil)
 		level, highest, waits = max(level, n.Level), max(highest, n.MaxLevel), cmp.Or(waits, n.LevelWaits)
 		if n.Version != "" {
 			versions[n.Version] = append(versions[n.Version], n.ID)
@@ -122,7 +124,10 @@ func (e *exam) versions() string {
 	if len(versions) > 1 {
 		e.add(Action, "", "the nodes run different versions: "+versions.String(), "Finish the upgrade, one node at a time (docs/upgrade.md).")
 	}
-	if level < highest {
+	if level < highest && !until.IsZero() {
+		e.add(Note, "", fmt.Sprintf("the feature level is %d of %d, so the upgrade can be rolled back until %s", level, highest, until.Format("2006-01-02 15:04 MST")),
+			`The level rises then, or when a command needs it. To raise it now, run "raftcask cluster finalize".`)
+	} else if level < highest {
 		var lower []string
 		for _, n := range e.nodes {
 			if n.Role != cluster.RoleUnreachable && n.MaxLevel < highest {
@@ -133,7 +138,7 @@ func (e *exam) versions() string {
 			waits = "it is held back by " + strings.Join(lower, ", ")
 		}
 		e.add(Note, "", fmt.Sprintf("the feature level is %d of %d, so newer commands are refused: %s", level, highest, cmp.Or(waits, "the leader has not raised it yet")),
-			"The level rises by itself when all members run the new version without --max-level.")
+			"The level can rise when all members run the new version without --max-level.")
 	}
 	return fmt.Sprintf("%s, feature level %d", cmp.Or(strings.Join(slices.Collect(maps.Keys(versions)), ""), "no version"), level)
 }

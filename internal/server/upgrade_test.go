@@ -1,0 +1,140 @@
+package server
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/wayback"
+)
+
+// withUpgradedRack runs a test on a cluster of an earlier level whose nodes have just been upgraded.
+// restart changes the version of a node.
+func withUpgradedRack(t *testing.T, nodes, level int, test func(r *rack, restart func(m *rackMachine, maxLevel int))) {
+	withRack(t, nodes, func(cfg *Config) { cfg.MaxLevel = level }, func(r *rack) {
+		restart := func(m *rackMachine, maxLevel int) {
+			m.stop()
+			m.change = func(cfg *Config) { cfg.MaxLevel = maxLevel }
+			m.start()
+			r.awaitWhole()
+		}
+		for _, m := range r.machines {
+			restart(m, keyspace.KnownLevel)
+		}
+		r.wayBackUntil()
+		test(r, restart)
+	})
+}
+
+// wayBackUntil waits until the status names a time.
+func (r *rack) wayBackUntil() (until time.Time) {
+	r.t.Helper()
+	r.await("the status says that the way back is open", func() bool {
+		until = r.machines[0].node().ClusterStatus(r.t.Context()).WayBackUntil
+		return !until.IsZero()
+	})
+	return until
+}
+
+func (r *rack) wantWayBackClosed(because string) {
+	r.t.Helper()
+	r.await("the level rises", func() bool { return r.leader().node().Group().Level() == keyspace.KnownLevel })
+	r.await("the log says: "+because, func() bool { return strings.Contains(r.log.String(), because) })
+	if until := r.leader().node().ClusterStatus(r.t.Context()).WayBackUntil; !until.IsZero() {
+		r.t.Errorf("the status says that the way back is open until %v", until)
+	}
+}
+
+func TestOldCommandsKeepTheWayBackOpen(t *testing.T) {
+	withUpgradedRack(t, 3, keyspace.LevelEtcd, func(r *rack, _ func(*rackMachine, int)) {
+		for _, m := range r.machines {
+			for line, want := range map[string]string{
+				"PFCOUNT none": ":0", "FUNCTION FLUSH": "+OK", "FCALL f 0": "-ERR Function not found", "SETBIT long 2000000 0": ":0",
+				`EVAL "return redis.call('hset', 'h', 'f', 'v') * 0" 0`: ":0",
+			} {
+				if got := m.do(line); got != want {
+					r.t.Errorf("%s answers %s with %s, want %s", m.name, line, got, want)
+				}
+			}
+		}
+		r.work()
+		if level := r.leader().node().Group().Level(); level != keyspace.LevelEtcd {
+			r.t.Errorf("the level has risen to %d", level)
+		}
+	})
+}
+
+func TestFirstCommandThatNeedsTheLevelWorks(t *testing.T) {
+	const counts = `EVAL "local n = redis.call('incr', 'runs') redis.call('msetex', 1, 'k', 'v') return n" 0`
+	for name, c := range map[string]struct {
+		role                int
+		line, want, because string
+	}{
+		"a command":              {1, "MSETEX 1 k v", ":1", "MSETEX needs it"},
+		"a script at the leader": {0, counts, ":1", "MSETEX needs it"},
+		"a script at a follower": {1, counts, ":1", "MSETEX needs it"},
+		"a long script":          {1, strings.Replace(counts, "local", "for i = 1, 30000 do redis.call('get', 'k') end local", 1), ":1", "MSETEX needs it"},
+		"a rule":                 {1, "ACL SETUSER app +msetex", "+OK", "a rule for msetex needs it"},
+		"the operator":           {1, "RAFTCASK FINALIZE", "there is no way back", `finalize\" needs it`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withUpgradedRack(t, 3, keyspace.LevelPreferredZone, func(r *rack, _ func(*rackMachine, int)) {
+				if got := r.roles()[c.role].do(c.line); !strings.Contains(got, c.want) {
+					r.t.Errorf("got %s, want %s", got, c.want)
+				}
+				r.wantWayBackClosed(c.because)
+			})
+		})
+	}
+}
+
+func TestRefusedCommandDoesNotCloseTheWayBackLater(t *testing.T) {
+	withUpgradedRack(t, 3, keyspace.LevelPreferredZone, func(r *rack, _ func(*rackMachine, int)) {
+		roles := r.roles()
+		roles[2].stop()
+		for _, line := range []string{"MSETEX 1 k v", "RAFTCASK FINALIZE"} {
+			if got := roles[1].do(line); !strings.Contains(got, roles[2].name+" does not answer") {
+				r.t.Errorf("%s: %s", line, got)
+			}
+		}
+		if got := roles[1].do(`EVAL "return redis.call('msetex', 1, 'k', 'v')" 0`); !strings.Contains(got, "needs feature level 5") {
+			r.t.Errorf("a script: %s", got)
+		}
+		roles[2].start()
+		r.awaitWhole()
+		r.work()
+		r.wayBackUntil()
+	})
+}
+
+func TestWayBackLastsForAWeekAfterTheLastUpgrade(t *testing.T) {
+	for _, nodes := range []int{1, 3} {
+		withUpgradedRack(t, nodes, keyspace.KnownLevel-1, func(r *rack, restart func(*rackMachine, int)) {
+			want := func(when string, upgraded time.Time) {
+				r.t.Helper()
+				if left := r.wayBackUntil().Sub(upgraded); (left - wayback.Time).Abs() > 10*time.Second {
+					r.t.Errorf("%d nodes, %s: the way back is open for %v", nodes, when, left)
+				}
+			}
+			upgraded := time.Now()
+			time.Sleep(30 * time.Second)
+			for range nodes {
+				restart(r.leader(), keyspace.KnownLevel)
+			}
+			want("after restarts", upgraded)
+			last := r.roles()[nodes-1]
+			restart(last, keyspace.KnownLevel-1)
+			r.work()
+			restart(last, keyspace.KnownLevel)
+			want("after a rollback and another upgrade", time.Now())
+
+			r.kill(r.machines...)
+			time.Sleep(wayback.Time - time.Minute)
+			r.start(r.machines...)
+			r.awaitWhole()
+			r.wayBackUntil()
+			r.wantWayBackClosed("seven days have passed")
+		})
+	}
+}
