@@ -80,6 +80,9 @@ type Config struct {
 	// delays no write, and cannot replace a lost voter. A voter that is restarted with this option
 	// keeps its vote. A read replica that is restarted without it becomes a standby.
 	NonVoter bool
+	// NewVolume says that the volume of Dir was made for this start, so no other one can be mounted
+	// late. The node then takes the place of a silent member with its name without Timing.Replace.
+	NewVolume bool
 	// Voters is the highest number of voters, which must be odd; default 5. Founders may vote even
 	// if there are more of them. Further nodes are standbys, which replace lost voters. More voters
 	// survive more failures, but each write waits for more disks.

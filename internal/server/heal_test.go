@@ -392,6 +392,20 @@ func TestEmptyNodeTakesItsOldPlaceAfterTheWait(t *testing.T) {
 	})
 }
 
+func TestNodeWithANewVolumeTakesItsOldPlaceAtOnce(t *testing.T) {
+	withRack(t, 3, func(cfg *Config) { cfg.Timing.Replace = 10 * time.Minute }, func(r *rack) {
+		m := r.roles()[1]
+		r.kill(m)
+		m.disk, m.change = simdisk.NewMem(), func(cfg *Config) { cfg.NewVolume = true }
+		began := time.Now()
+		r.start(m)
+		if r.awaitWhole(); time.Since(began) > 30*time.Second {
+			r.t.Errorf("it has waited for %s", time.Since(began))
+		}
+		r.mustHave("first", "1")
+	})
+}
+
 // passLeadership moves the leadership every five seconds, among the given machines, until done holds.
 func (r *rack) passLeadership(among []*rackMachine, done func() bool) (took time.Duration) {
 	r.t.Helper()
