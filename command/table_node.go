@@ -56,7 +56,7 @@ var nodeRows = []*Spec{
 		row("raftcask|backup-follow", 2, Server, admin, noKeys, "server", "7.4.0", "", "Let this connection read the log, and tell where the log ends, as JSON.", nil, Audited, Administration, ReadsEverything),
 		row("raftcask|backup-log", 4, Server, admin, noKeys, "server", "7.4.0", "index term", "Return the log entries after one that a backup has.", nil, Administration, ReadsEverything),
 		row("raftcask|backup-done", 2, Server, admin, noKeys, "server", "7.4.0", "", "End this connection's backup, and record that it is complete and verified.", nil, Administration),
-		row("raftcask|leave", 2, Server, admin, noKeys, "server", "7.4.0", "", "Take this node out of its cluster, and stop it.", nil, Audited, Repeated, Administration))),
+		row("raftcask|leave", -2, Server, admin, noKeys, "server", "7.4.0", "[SOON]", "Take this node out of its cluster, and stop it. With SOON, only fail /readyz for two minutes.", nil, Audited, Repeated, Administration))),
 	explained(container(row("acl", -2, Server, "", noKeys, "server", "6.0.0", "subcommand [argument ...]", "Say who may do what; see ACL HELP.", nil, in("admin"), differs("Users are replicated, so there is no LOAD or SAVE.")),
 		row("acl|cat", -2, Server, "loading stale", noKeys, "server", "6.0.0", "[category]", "List the categories of commands, or the commands of one.", nil),
 		row("acl|deluser", -3, Server, admin, noKeys, "server", "6.0.0", "username [username ...]", "Delete users.", nil, Audited, Passwords, Administration),

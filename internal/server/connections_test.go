@@ -68,6 +68,21 @@ func (k kept) closed() bool {
 	return err == nil || !strings.Contains(err.Error(), "timeout")
 }
 
+func TestNodeThatLeavesSoonServesButGetsNoNewClients(t *testing.T) {
+	withHolding(t, func(h *holding) {
+		m := h.roles()[1]
+		m.do("RAFTCASK LEAVE LATER")
+		m.do("RAFTCASK LEAVE SOON")
+		if status, reply := h.keep(m, ":8379").get("/readyz"), h.keep(m, ":7379").do("SET k v"); status != http.StatusServiceUnavailable || reply != "+OK" {
+			t.Errorf("/readyz answers %d, and a write %s", status, reply)
+		}
+		time.Sleep(2 * time.Minute)
+		if status := h.keep(m, ":8379").get("/readyz"); status != http.StatusOK {
+			t.Errorf("nobody has removed the node, but /readyz answers %d", status)
+		}
+	})
+}
+
 func TestRemovedNodeSendsItsClientsElsewhere(t *testing.T) {
 	withHolding(t, func(h *holding) {
 		m := h.roles()[1]

@@ -456,6 +456,9 @@ func (s *Server) ready(context.Context) error {
 	if err := s.node.Load().Ready(); err != nil {
 		return err
 	}
+	if s.backend.Commands.LeavesSoon() {
+		return errors.New("the node is about to be removed")
+	}
 	return s.view.Fit(time.Now())
 }
 

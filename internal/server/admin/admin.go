@@ -38,8 +38,9 @@ type Commands struct {
 	MaxValueBytes int
 	Stopping      func() bool // reports whether the node has begun to stop
 
-	following sync.Map    // the connections that have sent RAFTCASK BACKUP-FOLLOW; true after BACKUP-DONE
-	profiling atomic.Bool // a profile is being made
+	following sync.Map     // the connections that have sent RAFTCASK BACKUP-FOLLOW; true after BACKUP-DONE
+	profiling atomic.Bool  // a profile is being made
+	leavesBy  atomic.Int64 // when the last LEAVE SOON ends, in Unix milliseconds
 }
 
 // Server answers one command of class Server.

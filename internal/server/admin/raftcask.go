@@ -156,8 +156,22 @@ func (s *Commands) initCluster(ctx context.Context, args [][]byte) (any, error) 
 	return result, changeError(err)
 }
 
-// leave takes this node out of its cluster. The process ends after the reply.
-func (s *Commands) leave(ctx context.Context, _ [][]byte) (any, error) {
+// leaveNotice is how long LEAVE SOON lasts, in case that no removal follows.
+const leaveNotice = 2 * time.Minute
+
+// LeavesSoon reports whether load balancers should send their new connections elsewhere.
+func (s *Commands) LeavesSoon() bool { return time.Now().UnixMilli() < s.leavesBy.Load() }
+
+// leave takes this node out of its cluster. The process ends after the reply. With SOON, the node
+// only announces that: otherwise a load balancer would lead to its closed port for some seconds.
+func (s *Commands) leave(ctx context.Context, args [][]byte) (any, error) {
+	if len(args) == 1 && strings.EqualFold(string(args[0]), "soon") {
+		s.leavesBy.Store(time.Now().Add(leaveNotice).UnixMilli())
+		return cluster.AdminResult{Done: true, Message: "this node still serves, but is not ready for " + leaveNotice.String()}, nil
+	}
+	if len(args) > 0 {
+		return nil, errArgs
+	}
 	result, err := s.Node.Leave(ctx)
 	return result, changeError(err)
 }
