@@ -30,6 +30,9 @@ var synonyms = map[string]string{
 func nearestCommand(cmd *cobra.Command, word string) string {
 	paths := make(map[string]string)
 	for _, sub := range cmd.Commands() {
+		if sub.Hidden {
+			continue
+		}
 		for _, below := range sub.Commands() {
 			paths[below.Name()] = below.CommandPath()
 		}

@@ -8,8 +8,8 @@
 //
 // This package only lists the subcommands. Below it are serve (one node), kv (get, set, del, list
 // and watch) and admin (cluster and doctor). Beside it are dev (a cluster on this machine), cask (a
-// store's files), bulk (import, export and verify), shell (do), locked (lock), backup and bench.
-// All subcommands share package cli, and follow four rules:
+// store's files), bulk (import, export and verify), shell (do), locked (lock), backup, bench and
+// kubernetes (for the Helm chart). All subcommands share package cli, and follow four rules:
 //
 //   - Results go to stdout, everything else to stderr, so that output can be piped.
 //   - The exit code is 0 for done, 1 for refused or failed, 2 for a mistake in the command line or
@@ -36,6 +36,7 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/cask"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/dev"
+	"github.com/raftcask/raftcask/cmd/internal/kubernetes"
 	"github.com/raftcask/raftcask/cmd/internal/locked"
 	"github.com/raftcask/raftcask/cmd/internal/program/admin"
 	"github.com/raftcask/raftcask/cmd/internal/program/kv"
@@ -78,7 +79,7 @@ An OK means that a majority of the nodes has the write on disk.`,
 		backup.New(), backup.NewInspect(), backup.NewRestore(),
 		bench.New(),
 		cask.New(), cask.NewRecover(),
-		serve.NewSecret(),
+		serve.NewSecret(), kubernetes.New(),
 		newVersion(),
 	)
 	root.SetVersionTemplate("raftcask {{.Version}}\n")

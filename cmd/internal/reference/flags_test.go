@@ -128,7 +128,7 @@ func clientFlagTable() string {
 // runnable lists the commands below parent that do something themselves.
 func runnable(parent *cobra.Command) (list []*cobra.Command) {
 	for _, cmd := range parent.Commands() {
-		if cmd.HasSubCommands() {
+		if cmd.HasSubCommands() && !cmd.Hidden {
 			list = append(list, runnable(cmd)...)
 		} else if cmd.IsAvailableCommand() {
 			list = append(list, cmd)
