@@ -1,4 +1,37 @@
 # Made from deploy/helm/raftcask by "make manifests". docs/kubernetes.md says how to use it.
+# A node with an empty volume reads its pod and its claim. If the claim is new, the node heals at once.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: raftcask-node
+  namespace: "raftcask"
+  labels:
+    app.kubernetes.io/name: raftcask
+    app.kubernetes.io/instance: "raftcask"
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: raftcask-node
+  namespace: "raftcask"
+  labels:
+    app.kubernetes.io/name: raftcask
+    app.kubernetes.io/instance: "raftcask"
+rules:
+  - {"apiGroups":[""],"resourceNames":["raftcask-0","data-raftcask-0","raftcask-1","data-raftcask-1","raftcask-2","data-raftcask-2"],"resources":["pods","persistentvolumeclaims"],"verbs":["get"]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: raftcask-node
+  namespace: "raftcask"
+  labels:
+    app.kubernetes.io/name: raftcask
+    app.kubernetes.io/instance: "raftcask"
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: raftcask-node}
+subjects:
+  - {kind: ServiceAccount, name: raftcask-node, namespace: "raftcask"}
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -88,6 +121,7 @@ metadata:
     app.kubernetes.io/name: raftcask
     app.kubernetes.io/instance: "raftcask"
 spec:
+  type: ClusterIP
   selector:
     app.kubernetes.io/name: raftcask
     app.kubernetes.io/instance: "raftcask"
@@ -117,6 +151,12 @@ spec:
     - {name: resp, port: 7379, targetPort: resp}
     - {name: http, port: 8379, targetPort: http}
 ---
+# These manifests were made without access to Kubernetes, so they cannot do what "helm install" and "helm upgrade" do:
+# - They make no Secret. Create raftcask, with the keys "secret" and "password".
+# - They restore no backup.
+# - They run "cluster init" again whenever its Job changes, unless init.enabled is false.
+# - Unless your tool runs Helm's hooks, they remove no members: run "raftcask cluster remove" before you lower replicas.
+# docs/kubernetes.md has the steps, under "Without Helm's hooks".
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -142,7 +182,6 @@ spec:
         app.kubernetes.io/instance: "raftcask"
         app.kubernetes.io/component: node
     spec:
-      automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
@@ -152,6 +191,9 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
+      automountServiceAccountToken: true
+      serviceAccountName: raftcask-node
+      serviceAccount: raftcask-node
       terminationGracePeriodSeconds: 60
       affinity:
         podAntiAffinity:
@@ -194,6 +236,8 @@ spec:
                   fieldPath: status.podIP
             - name: RAFTCASK_ADDR # for kubectl exec
               value: $(POD_NAME).raftcask-nodes.raftcask.svc.cluster.local:7379
+            - name: RAFTCASK_STARTED_BY_CHART # an empty node asks whether its claim is new
+              value: "true"
           args:
             - serve
             - --id=$(POD_NAME)

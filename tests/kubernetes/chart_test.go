@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"maps"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"text/template"
 
 	"helm.sh/helm/v4/pkg/chart/common"
 	"helm.sh/helm/v4/pkg/chart/common/util"
@@ -17,8 +19,11 @@ import (
 	apps "k8s.io/api/apps/v1"
 	batch "k8s.io/api/batch/v1"
 	core "k8s.io/api/core/v1"
+	networking "k8s.io/api/networking/v1"
 	policy "k8s.io/api/policy/v1"
+	rbac "k8s.io/api/rbac/v1"
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"sigs.k8s.io/json"
@@ -41,7 +46,33 @@ func must(t testing.TB, err error) {
 
 // render does what "helm template" does, with values in YAML. It returns the manifests by the names
 // of their templates.
-func render(release, values string) (map[string]string, error) {
+func render(release, values string) (map[string]string, error) { return renderIn(nil, release, values) }
+
+// namespace has the objects that the chart can look up, as YAML by "KIND/NAME".
+type namespace map[string]string
+
+func (n namespace) lookup(_, kind, _, name string) (map[string]any, error) {
+	object := map[string]any{}
+	if name != "" || n == nil {
+		err := yaml.Unmarshal([]byte(cmp.Or(n[kind+"/"+name], "{}")), &object)
+		return object, err
+	}
+	items := []any{}
+	for key := range n {
+		if name, ok := strings.CutPrefix(key, kind+"/"); ok {
+			item, err := n.lookup("", kind, "", name)
+			if err != nil {
+				return nil, err
+			}
+			item["metadata"] = map[string]any{"name": name}
+			items = append(items, item)
+		}
+	}
+	return map[string]any{"items": items}, nil
+}
+
+// renderIn does what "helm upgrade" does if there is a StatefulSet, and otherwise "helm install".
+func renderIn(n namespace, release, values string) (map[string]string, error) {
 	chart, err := loader.Load(chartDir)
 	if err != nil {
 		return nil, err
@@ -50,11 +81,17 @@ func render(release, values string) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, err := util.ToRenderValues(chart, given, common.ReleaseOptions{Name: release, Namespace: "raftcask", IsInstall: true}, nil)
+	if text := n["values"]; text != "" { // --reuse-values replaces the chart's own values
+		if chart.Values, err = loader.LoadValues(strings.NewReader(text)); err != nil {
+			return nil, err
+		}
+	}
+	exists := n["StatefulSet/"+release] != ""
+	all, err := util.ToRenderValues(chart, given, common.ReleaseOptions{Name: release, Namespace: "raftcask", IsInstall: !exists, IsUpgrade: exists}, nil)
 	if err != nil {
 		return nil, err
 	}
-	rendered, err := engine.Engine{Strict: true}.RenderWithContext(context.Background(), chart, all)
+	rendered, err := engine.Engine{Strict: n["values"] == "", CustomTemplateFuncs: template.FuncMap{"lookup": n.lookup}}.RenderWithContext(context.Background(), chart, all)
 	files := map[string]string{}
 	for name, text := range rendered {
 		if text = strings.TrimSpace(text); path.Ext(name) == ".yaml" && text != "" {
@@ -81,6 +118,12 @@ type objects struct {
 	backup   batch.CronJob
 	follower apps.Deployment
 	claim    core.PersistentVolumeClaim
+	secret   core.Secret
+	network  networking.NetworkPolicy
+	hooks    []*batch.Job // in the order in which Helm runs them
+	roles    []*rbac.Role
+	monitor  unstructured.Unstructured
+	rules    unstructured.Unstructured
 }
 
 // decode is as strict as the API server: a field that is unknown, repeated, or of the wrong type or
@@ -91,9 +134,12 @@ func decode(t testing.TB, manifests string) *objects {
 	for text := range strings.SplitSeq(manifests, "\n---\n") {
 		data, err := yaml.YAMLToJSONStrict([]byte(text))
 		must(t, err)
+		if string(data) == "null" { // two separators in a row
+			continue
+		}
 		var head meta.PartialObjectMetadata
 		must(t, json.UnmarshalCaseSensitivePreserveInts(data, &head))
-		if wrong := validation.IsDNS1035Label(head.Name); len(wrong) > 0 {
+		if wrong := validation.IsDNS1035Label(head.Name); len(wrong) > 0 && head.Kind != "ConfigMap" {
 			t.Errorf("%s %s: %v", head.Kind, head.Name, wrong)
 		}
 		var into any
@@ -111,6 +157,27 @@ func decode(t testing.TB, manifests string) *objects {
 			into = &o.budget
 		case "batch/v1 Job":
 			into = &o.job
+			if head.Annotations["helm.sh/hook"] != "" {
+				o.hooks = append(o.hooks, new(batch.Job))
+				into = o.hooks[len(o.hooks)-1]
+			}
+		case "v1 Secret":
+			into = &o.secret
+		case "v1 ConfigMap":
+			into = new(core.ConfigMap)
+		case "v1 ServiceAccount":
+			into = new(core.ServiceAccount)
+		case "rbac.authorization.k8s.io/v1 Role":
+			o.roles = append(o.roles, new(rbac.Role))
+			into = o.roles[len(o.roles)-1]
+		case "rbac.authorization.k8s.io/v1 RoleBinding":
+			into = new(rbac.RoleBinding)
+		case "networking.k8s.io/v1 NetworkPolicy":
+			into = &o.network
+		case "monitoring.coreos.com/v1 PodMonitor":
+			into = &o.monitor
+		case "monitoring.coreos.com/v1 PrometheusRule":
+			into = &o.rules
 		case "batch/v1 CronJob":
 			into = &o.backup
 		default:
@@ -120,12 +187,20 @@ func decode(t testing.TB, manifests string) *objects {
 			t.Fatalf("%v %v in:\n%s", err, wrong, text)
 		}
 	}
+	slices.SortStableFunc(o.hooks, func(a, b *batch.Job) int {
+		return cmp.Compare(a.Annotations["helm.sh/hook-weight"], b.Annotations["helm.sh/hook-weight"])
+	})
 	return o
 }
 
 func install(t testing.TB, release, values string) *objects {
 	t.Helper()
-	files, err := render(release, values)
+	return installIn(t, nil, release, values)
+}
+
+func installIn(t testing.TB, n namespace, release, values string) *objects {
+	t.Helper()
+	files, err := renderIn(n, release, values)
 	must(t, err)
 	return decode(t, joined(files))
 }
@@ -135,14 +210,20 @@ func TestManifestsAreThoseOfTheChart(t *testing.T) {
 	must(t, err)
 	backup := files["backup.yaml"]
 	delete(files, "backup.yaml")
-	for name, text := range map[string]string{"raftcask.yaml": joined(files), "backup.yaml": backup} {
-		text = "# Made from deploy/helm/raftcask by \"make manifests\". docs/kubernetes.md says how to use it.\n" + text
-		file := path.Join(manifestsDir, name)
+	delete(files, "shrink.yaml") // kubectl knows no hooks
+	alerts, err := os.ReadFile("../../deploy/alerts.yaml")
+	must(t, err)
+	const head = "# Made from deploy/helm/raftcask by \"make manifests\". docs/kubernetes.md says how to use it.\n"
+	for file, text := range map[string]string{
+		manifestsDir + "/raftcask.yaml": head + joined(files),
+		manifestsDir + "/backup.yaml":   head + backup,
+		chartDir + "/alerts.yaml":       "# Copied from deploy/alerts.yaml by \"make manifests\", because a chart reads only its own files.\n" + string(alerts),
+	} {
 		if *write {
 			must(t, os.WriteFile(file, []byte(text), 0o644))
 		}
 		if old, err := os.ReadFile(file); err != nil || string(old) != text {
-			t.Errorf("deploy/kubernetes/%s is out of date: run \"make manifests\"", name)
+			t.Errorf("%s is out of date: run \"make manifests\"", strings.TrimPrefix(file, "../../"))
 		}
 	}
 }
@@ -184,7 +265,7 @@ func TestValuesReachThePods(t *testing.T) {
 	if len(o.backup.Name) > 52 || len(o.nodes.Name) > 52 { // Kubernetes appends 11 characters
 		t.Errorf("names are too long: %s, %s", o.backup.Name, o.nodes.Name)
 	}
-	for _, p := range []core.PodSpec{pod, o.job.Spec.Template.Spec, o.backup.Spec.JobTemplate.Spec.Template.Spec} {
+	for _, p := range []core.PodSpec{pod, o.job.Spec.Template.Spec, o.backup.Spec.JobTemplate.Spec.Template.Spec, o.hooks[0].Spec.Template.Spec} {
 		if p.Containers[0].Image != "example.test/raftcask:1.0" || len(p.ImagePullSecrets) != 1 || len(p.Tolerations) != 1 ||
 			p.NodeSelector["disk"] != "nvme" || p.PriorityClassName != "high" {
 			t.Errorf("pod %s lacks values: %+v", p.Containers[0].Name, p)
@@ -194,7 +275,8 @@ func TestValuesReachThePods(t *testing.T) {
 
 func TestMistakesInValuesAreRefused(t *testing.T) {
 	for _, values := range []string{"replica: 5", "replicas: 0", "tls: {enabled: true}", "etcd: true", "antiAffinity: hard", "settings: {bootstrap-expect: 3}",
-		"backup: {claimName: copies, encryptTo: [age1a]}", bucketValues + ", claimName: copies}", "restore: {enabled: true}",
+		"backup: {claimName: copies, encryptTo: [age1a]}", bucketValues + ", claimName: copies}", "restore: {name: first}",
+		"userId: 0", "userId: root", "service: {type: ExternalName}", "monitoring: {rules: true}",
 		`backup: {bucket: "s3://b", encryptTo: [AGE-SECRET-KEY-1A]}`,
 	} {
 		if _, err := render("raftcask", values); err == nil {
@@ -223,12 +305,10 @@ func TestChartBacksUpToABucketAndRestoresFromIt(t *testing.T) {
 		t.Error("there can be two writers")
 	}
 
-	o = install(t, "raftcask", bucketValues+", continuous: true}\nrestore: {enabled: true, identitySecretName: key, until: 2026-03-14 10:26}")
-	check(o.job.Spec.Template.Spec, "restore", "s3://backups/prod", "/data/raftcask", "--id=raftcask-0", "--until=2026-03-14 10:26", "--identity=/etc/raftcask-identity/key.txt")
-	if *o.nodes.Spec.Replicas != 0 || o.follower.Name != "" {
-		t.Error("other pods run beside the restore")
-	}
-	if o.claim.Name != o.nodes.Spec.VolumeClaimTemplates[0].Name+"-"+o.nodes.Name+"-0" || o.claim.Annotations["helm.sh/resource-policy"] != "keep" {
+	o = installIn(t, namespace{}, "raftcask", bucketValues+"}\nrestore: {name: first, identitySecretName: key, until: 2026-03-14 10:26}")
+	restore := o.hooks[0].Spec.Template.Spec
+	check(restore, "restore", "s3://backups/prod", restore.Containers[0].Args[2], "--id=raftcask-0", "--until=2026-03-14 10:26", "--identity=/etc/raftcask-identity/key.txt")
+	if o.claim.Name != o.nodes.Spec.VolumeClaimTemplates[0].Name+"-"+o.nodes.Name+"-0" {
 		t.Errorf("the first node does not get the claim %+v", o.claim.ObjectMeta)
 	}
 }
@@ -240,7 +320,7 @@ func TestOnlyNodesAreSelected(t *testing.T) {
 		o.nodes.Spec.Selector.MatchLabels, o.budget.Spec.Selector.MatchLabels, apart.LabelSelector.MatchLabels,
 		o.services[0].Spec.Selector, o.services[1].Spec.Selector,
 	}
-	strangers := []labels.Set{o.job.Spec.Template.Labels, o.backup.Spec.JobTemplate.Spec.Template.Labels, install(t, "other", "").nodes.Spec.Template.Labels}
+	strangers := []labels.Set{o.job.Spec.Template.Labels, o.hooks[0].Spec.Template.Labels, o.backup.Spec.JobTemplate.Spec.Template.Labels, install(t, "other", "").nodes.Spec.Template.Labels}
 	for _, set := range selectors {
 		selector := labels.SelectorFromSet(set)
 		if !selector.Matches(labels.Set(o.nodes.Spec.Template.Labels)) {

@@ -83,8 +83,8 @@ func TestPlainManifestsStartACluster(t *testing.T) {
 	wantText(t, string(metrics), fmt.Sprintf("\ngo_gc_gomemlimit_bytes %g\n", limit*3/4))
 }
 
-// TestLifeOfACluster takes the steps of docs/kubernetes.md, with TLS. Each step must keep every
-// write that was acknowledged before it.
+// TestLifeOfACluster takes the steps that docs/kubernetes.md has for manifests without hooks, with
+// TLS. Each step must keep every write that was acknowledged before it.
 func TestLifeOfACluster(t *testing.T) {
 	certificate, secure := newCertificate(t)
 	k := newKubelet(t, map[string]map[string][]byte{"raftcask": newSecret(), "raftcask-tls": certificate})

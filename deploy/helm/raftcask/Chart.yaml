@@ -2,6 +2,6 @@ apiVersion: v2
 name: raftcask
 description: A replicated key-value store that speaks the Redis protocol
 type: application
-version: 0.1.0
+version: 0.2.0
 kubeVersion: ">=1.30.0-0" # the image has no shell, so the pause before a stop needs the sleep action
 home: https://github.com/raftcask/raftcask

@@ -1,6 +1,6 @@
 # docs/kubernetes.md says how to install, grow, shrink and repair a cluster.
 
-# The number of nodes. Before you lower it, remove the highest pods with "raftcask cluster remove".
+# The number of nodes. A lower number removes the highest pods from the cluster, and then deletes their claims.
 replicas: 3
 
 # No image is published. "make image" builds one; push it to a registry of your own.
@@ -11,7 +11,7 @@ image:
 imagePullSecrets: []
 
 # An existing Secret with the keys "secret" (for the nodes) and "password" (of the user default).
-# The default is the name of the StatefulSet.
+# The default is the name of the StatefulSet. If there is no such Secret, the installation makes it.
 secretName: ""
 
 tls:
@@ -21,6 +21,28 @@ tls:
 etcd:
   # Serve etcd's API on port 2379.
   enabled: false
+
+# The Service for clients. Nodes name each other by their pods, so outside Kubernetes use a client for a single Redis.
+service:
+  type: ClusterIP
+  annotations: {}
+
+networkPolicy:
+  # Only nodes reach the ports of nodes, and only the chart's jobs and these clients the other ports.
+  enabled: false
+  # As "from" in a NetworkPolicy. The default is every pod of the namespace; add Prometheus if it is elsewhere.
+  clients:
+    - podSelector: {}
+
+# These objects need the Prometheus Operator.
+monitoring:
+  podMonitor: false
+  # A PrometheusRule with the alerts of docs/monitoring.md.
+  rules: false
+  # Labels by which your Prometheus selects both: {release: prometheus}
+  labels: {}
+  # An existing Secret with the keys "username" and "password". Without it, Prometheus logs in as default.
+  secretName: ""
 
 # Each node's volume. Kubernetes does not allow changes to these values after the installation.
 storage:
@@ -38,6 +60,19 @@ resources:
 # Further flags of "raftcask serve", without the dashes in front: {max-value-bytes: 16MiB}
 settings: {}
 
+# Further variables and volumes of the nodes, in the form that a pod has them.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# The user and the group of all pods. With "auto", the platform chooses both, as OpenShift does.
+userId: 65532
+
+rbac:
+  # Nodes may read their pods and claims. While they run, hooks may delete surplus claims, and for a restore the StatefulSet.
+  # Without these roles, a lower number of replicas is refused, and a pod with a new claim waits for ten minutes.
+  create: true
+
 zone:
   # The label of a pod that names its zone. From 1.35 on, Kubernetes copies topology.kubernetes.io/zone and
   # topology.kubernetes.io/region from the pod's machine. Before that, an admission webhook must set the label.
@@ -52,7 +87,7 @@ priorityClassName: ""
 clusterDomain: cluster.local
 
 init:
-  # A Job founds the cluster. If a cluster exists, it changes nothing.
+  # A Job founds the cluster. Once the release has had a cluster, no upgrade runs it again.
   enabled: true
 
 backup:
@@ -73,7 +108,7 @@ backup:
 
   # Instead of a bucket: an existing PersistentVolumeClaim. With it, a CronJob keeps a backup there up to date.
   claimName: ""
-  # A directory takes the backups of one cluster. A restored cluster is a new one, so give it another directory.
+  # The directory in that claim. A restore renames the old cluster's backup to DIRECTORY.before-NAME.
   directory: raftcask
   schedule: "17 * * * *"
   resources:
@@ -82,8 +117,10 @@ backup:
       memory: 256Mi
 
 restore:
-  # No node runs, and a Job fills the first node's volume from backup.bucket. Turn it off when the Job is complete.
-  enabled: false
+  # A name that no earlier restore had, such as march-14, replaces the cluster by one from the backup. The value may stay.
+  name: ""
+  # s3://BUCKET/PREFIX, or a directory in backup.claimName. The default is where the backups go.
+  from: ""
   # An existing Secret with the key key.txt, the private key of an encrypted backup.
   identitySecretName: ""
   # A revision or a time, as text. The default is the end of the backup.

@@ -1,6 +1,7 @@
 {{/* What a pod needs to reach the bucket. */}}
 {{- define "raftcask.bucketPod" -}}
-{{- include "raftcask.pod" . }}
+automountServiceAccountToken: false
+{{ include "raftcask.pod" . }}
 {{- with .Values.backup.serviceAccountName }}
 serviceAccountName: {{ quote . }}
 {{- end }}

@@ -29,13 +29,15 @@ app.kubernetes.io/component: node
 
 {{/* What the pods of nodes and jobs have in common. */}}
 {{- define "raftcask.pod" -}}
-automountServiceAccountToken: false
+{{- $user := dig "userId" 65532 .Values.AsMap -}}
 enableServiceLinks: false
 securityContext:
   runAsNonRoot: true
-  runAsUser: 65532
-  runAsGroup: 65532
-  fsGroup: 65532
+  {{- if not (kindIs "string" $user) }}
+  runAsUser: {{ int $user }}
+  runAsGroup: {{ int $user }}
+  fsGroup: {{ int $user }}
+  {{- end }}
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile:
     type: RuntimeDefault
@@ -46,7 +48,45 @@ securityContext:
 {{- end }}
 {{- end }}
 
-{{/* What their containers have in common. It ends inside the list env. */}}
+{{/* A ServiceAccount with its rights, for (dict "root" "name" "metadata" "rules"). */}}
+{{- define "raftcask.account" -}}
+{{- $name := printf "%s-%s" (include "raftcask.name" .root) .name -}}
+apiVersion: v1
+kind: ServiceAccount
+{{ .metadata }}
+{{- with get (lookup "v1" "ServiceAccount" .root.Release.Namespace "default") "imagePullSecrets" }}
+imagePullSecrets: {{ toJson . }} # those of the default account
+{{- end }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+{{ .metadata }}
+rules:
+  {{- range .rules }}
+  - {{ toJson . }}
+  {{- end }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+{{ .metadata }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
+subjects:
+  - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ quote .root.Release.Namespace }}}
+{{- end }}
+
+{{/*
+Gives a pod one of these accounts, or no token, for (list $ name). Kubernetes fills each of the two
+fields from the other, so a rollback can remove them only if the chart has set both.
+*/}}
+{{- define "raftcask.useAccount" -}}
+automountServiceAccountToken: {{ not (empty (last .)) }}
+{{- if last . }}
+serviceAccountName: {{ include "raftcask.name" (first .) }}-{{ last . }}
+serviceAccount: {{ include "raftcask.name" (first .) }}-{{ last . }}
+{{- end }}
+{{- end }}
+
+{{/* What the containers of nodes and jobs have in common. It ends inside the list env. */}}
 {{- define "raftcask.container" -}}
 image: {{ printf "%s:%s" .Values.image.repository .Values.image.tag | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}

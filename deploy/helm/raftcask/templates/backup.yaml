@@ -2,10 +2,10 @@
 {{- if and $backup.bucket $backup.claimName }}
 {{- fail "backup.bucket and backup.claimName exclude each other" }}
 {{- end }}
-{{- if and (not $backup.bucket) (or $backup.continuous $backup.encryptTo (.Values.restore).enabled) }}
-{{- fail "backup.continuous, backup.encryptTo and restore.enabled need backup.bucket" }}
+{{- if and (not $backup.bucket) (or $backup.continuous $backup.encryptTo) }}
+{{- fail "backup.continuous and backup.encryptTo need backup.bucket" }}
 {{- end }}
-{{- if and (or $backup.bucket $backup.claimName) (not (.Values.restore).enabled) -}}
+{{- if or $backup.bucket $backup.claimName -}}
 {{- if $backup.claimName -}}
 # Brings the backup in the directory {{ $backup.directory }} of the claim's volume up to date.
 {{ end -}}

@@ -4,6 +4,7 @@ metadata:
     {{- include "raftcask.labels" . | nindent 4 }}
     app.kubernetes.io/component: init
 spec:
+  automountServiceAccountToken: false
   {{- include "raftcask.pod" . | nindent 2 }}
   restartPolicy: Never
   containers:
@@ -26,9 +27,10 @@ spec:
 
 {{- /*
 This is no hook: "helm install --wait" runs hooks when the pods are ready, and the pods wait for this Job. A Job's pod
-cannot be changed, so other values give a Job of another name.
+cannot be changed, so other values give a Job of another name. A release that has had a cluster gets no Job: if all volumes
+were empty, it would found a second one.
 */}}
-{{- if and .Values.init.enabled (not (.Values.restore).enabled) }}
+{{- if and .Values.init.enabled (not (include "raftcask.state" . | fromYaml).founded) }}
 {{- $pod := include "raftcask.initPod" . -}}
 # Founds the cluster. If a cluster exists, it changes nothing.
 apiVersion: batch/v1

@@ -6,7 +6,12 @@ metadata:
   namespace: {{ quote .Release.Namespace }}
   labels:
     {{- include "raftcask.labels" . | nindent 4 }}
+  {{- with dig "service" "annotations" dict .Values.AsMap }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
+  type: {{ dig "service" "type" "ClusterIP" .Values.AsMap }}
   selector:
     {{- include "raftcask.nodeLabels" . | nindent 4 }}
   ports:

@@ -1,6 +1,15 @@
 {{- $name := include "raftcask.name" . }}
 {{- $domain := include "raftcask.domain" . }}
-{{- $scheme := ternary "HTTP" "HTTPS" (empty .Values.tls.secretName) -}}
+{{- $scheme := ternary "HTTP" "HTTPS" (empty .Values.tls.secretName) }}
+{{- $state := include "raftcask.state" . | fromYaml }}
+{{- if not $state.live -}}
+# These manifests were made without access to Kubernetes, so they cannot do what "helm install" and "helm upgrade" do:
+# - They make no Secret. Create {{ .Values.secretName | default $name }}, with the keys "secret" and "password".
+# - They restore no backup.
+# - They run "cluster init" again whenever its Job changes, unless init.enabled is false.
+# - Unless your tool runs Helm's hooks, they remove no members: run "raftcask cluster remove" before you lower replicas.
+# docs/kubernetes.md has the steps, under "Without Helm's hooks".
+{{ end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -8,8 +17,12 @@ metadata:
   namespace: {{ quote .Release.Namespace }}
   labels:
     {{- include "raftcask.nodeLabels" . | nindent 4 }}
+  {{- if $state.founded }}
+  annotations:
+    raftcask/founded: "true"
+  {{- end }}
 spec:
-  replicas: {{ if (.Values.restore).enabled }}0{{ else }}{{ .Values.replicas }}{{ end }}
+  replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-nodes
   podManagementPolicy: Parallel # no node is ready before a majority runs
   selector:
@@ -25,6 +38,7 @@ spec:
       {{- end }}
     spec:
       {{- include "raftcask.pod" . | nindent 6 }}
+      {{- include "raftcask.useAccount" (list . (and (include "raftcask.rbac" .) "node")) | nindent 6 }}
       terminationGracePeriodSeconds: 60
       affinity:
         podAntiAffinity:
@@ -69,6 +83,17 @@ spec:
             {{- end }}
             - name: RAFTCASK_ADDR # for kubectl exec
               value: $(POD_NAME).{{ $domain }}:7379
+            {{- if include "raftcask.rbac" . }}
+            - name: RAFTCASK_STARTED_BY_CHART # an empty node asks whether its claim is new
+              value: "true"
+            {{- end }}
+            {{- if and $state.restores $state.newSecret }}
+            - name: RAFTCASK_RESET_DEFAULT_USER # the backup has another password than the new Secret
+              value: "true"
+            {{- end }}
+            {{- with get .Values "extraEnv" }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           args:
             - serve
             - --id=$(POD_NAME)
@@ -124,8 +149,14 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: credentials, mountPath: /etc/raftcask, readOnly: true}
+            {{- with get .Values "extraVolumeMounts" }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         {{- include "raftcask.credentials" (list . true) | nindent 8 }}
+        {{- with get .Values "extraVolumes" }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data

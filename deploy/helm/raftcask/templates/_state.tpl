@@ -1,0 +1,48 @@
+{{/*
+What the chart finds in Kubernetes, as YAML. "helm template" finds nothing, and live is false then.
+
+  pods       the replicas of the StatefulSet; 0 if there is none
+  claims     the ordinals of the nodes' claims
+  surplus    a pod or a claim is beyond the value replicas
+  restores   this installation or upgrade restores a backup
+  founded    the release has had a cluster
+  newSecret  this installation makes the Secret
+*/}}
+{{- define "raftcask.state" -}}
+{{- $name := include "raftcask.name" . }}{{ $namespace := .Release.Namespace }}
+{{- $all := lookup "v1" "PersistentVolumeClaim" $namespace "" }}
+{{- $set := lookup "apps/v1" "StatefulSet" $namespace $name }}
+{{- $pods := int (dig "spec" "replicas" 0 $set) }}
+{{- $claims := list }}{{ $surplus := gt $pods (int .Values.replicas) }}
+{{- range get $all "items" | default list }}
+  {{- if regexMatch (printf "^data-%s-(0|[1-9][0-9]?)$" (regexQuoteMeta $name)) .metadata.name }}
+    {{- $ordinal := atoi (splitList "-" .metadata.name | last) }}
+    {{- $claims = append $claims $ordinal }}
+    {{- $surplus = or $surplus (ge $ordinal (int $.Values.replicas)) }}
+  {{- end }}
+{{- end }}
+{{- $restore := dig "restore" "name" "" .Values.AsMap }}
+{{- $restores := and $restore (not (and $claims (lookup "v1" "ConfigMap" $namespace (printf "%s-restored-%s" $name $restore)))) }}
+{{- $founded := or $restores (dig "metadata" "annotations" "raftcask/founded" "" $set) (dig "status" "readyReplicas" 0 $set) }}
+{{- if and $set (not $founded) }}
+  {{- range get (lookup "batch/v1" "Job" $namespace "") "items" | default list }}
+    {{- $founded = or $founded (and (hasPrefix (printf "%s-init-" $name) .metadata.name) (dig "status" "succeeded" 0 .)) }}
+  {{- end }}
+{{- end }}
+{{- $newSecret := and $all .Release.IsInstall (not .Values.secretName) (not (lookup "v1" "Secret" $namespace $name)) }}
+live: {{ not (empty $all) }}
+pods: {{ $pods }}
+claims: {{ toJson $claims }}
+surplus: {{ $surplus }}
+restores: {{ not (empty $restores) }}
+founded: {{ not (empty $founded) }}
+newSecret: {{ not (empty $newSecret) }}
+{{- end }}
+
+{{/*
+Not empty if the chart may make roles. "helm upgrade --reuse-values" leaves out the values that are
+newer than the release, so the templates read all of these with dig and a default.
+*/}}
+{{- define "raftcask.rbac" -}}
+{{- if dig "rbac" "create" true .Values.AsMap }}true{{ end }}
+{{- end }}
