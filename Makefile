@@ -56,7 +56,7 @@ SYNC_DELAY    ?= 2ms
 DATA          ?= .
 
 .DEFAULT_GOAL := help
-.PHONY: help dev build release deps quick programs compile test test-all test-long test-scenarios test-race test-kubernetes test-software test-console test-sim test-others test-etcd bench-etcd manifests docs lint lint-console bench-compare bench-jobs bench-coordination bench-collections bench-fields bench-containers bench-http bench-distance bench-conditions bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-heal bench-move bench-sizes bench-failover chaos sim bugs crash fuzz image clean
+.PHONY: help dev build release deps quick programs compile test test-all test-long test-scenarios test-race test-kubernetes test-software test-console test-sim test-others test-etcd test-kubelets bench-etcd manifests docs lint lint-console bench-compare bench-jobs bench-coordination bench-collections bench-fields bench-containers bench-http bench-distance bench-conditions bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-heal bench-move bench-sizes bench-failover chaos sim bugs crash fuzz image clean
 
 # Without cgo, as in a release: otherwise every package that imports net would be compiled twice.
 quick programs compile test test-all test-long test-scenarios test-race test-kubernetes test-software test-console test-sim test-others docs lint sim: export CGO_ENABLED = 0
@@ -147,7 +147,10 @@ test-etcd: ## RabbitMQ (needs rabbitmq-server), Kubernetes's storage tests, its 
 	cd tests/etcd && go test -vet=off -count=1 ./rabbitmq
 	cd tests/etcd/kubernetes && go test -gcflags='k8s.io/...=-N -l -dwarf=false' -vet=off -count=1 -timeout 0 .
 
-manifests: ## make deploy/kubernetes from the Helm chart
+test-kubelets: ## the Helm chart on a whole Kubernetes; needs root, Docker and debootstrap (the first build takes about 25 minutes)
+	cd tests/kubernetes/kubelets && CGO_ENABLED=0 go test -vet=off -count=1 -timeout 0 -v
+
+manifests: ## make deploy/kubernetes from the Helm chart, and copy the alerts into the chart
 	cd tests/kubernetes && go test -short -vet=off -count=1 . -write
 
 docs: ## make docs/reference, and the SDK's list of reads, from the code

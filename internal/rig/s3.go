@@ -19,9 +19,9 @@ const (
 
 const s3Version = "v1.8.0"
 
-// s3Program returns the path of versitygw. The build takes two minutes of processor time, so the
+// S3Program returns the path of versitygw. The build takes two minutes of processor time, so the
 // user's cache directory keeps it.
-var s3Program = sync.OnceValues(func() (string, error) {
+var S3Program = sync.OnceValues(func() (string, error) {
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		cache = os.TempDir()
@@ -42,7 +42,7 @@ var s3Program = sync.OnceValues(func() (string, error) {
 // StartS3 starts a real S3 server, and waits until it listens. Each directory in dir is a bucket,
 // and each file in that an object. The log goes to dir.log.
 func StartS3(ctx context.Context, addr, dir string) (*Process, error) {
-	program, err := s3Program()
+	program, err := S3Program()
 	if err != nil {
 		return nil, err
 	}
