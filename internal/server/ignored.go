@@ -9,6 +9,8 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/server/accounts"
 	"github.com/raftcask/raftcask/internal/sys/bytesize"
 	"github.com/raftcask/raftcask/internal/sys/certs"
 	"github.com/raftcask/raftcask/internal/sys/input"
@@ -36,6 +38,8 @@ const (
 // tells the log once, and doctor for as long as that lasts.
 type settingsWatch struct {
 	*Server
+	users   *accounts.Accounts
+	params  func() []describe.Param
 	atStart map[string]string // the values of CONFIG GET
 	found   []vitals.Ignored
 
@@ -47,9 +51,9 @@ type settingsWatch struct {
 // flagOfParam has the settings of CONFIG SET that replace a flag.
 var flagOfParam = map[string]string{"maxclients": "max-clients", "maxmemory": "max-memory", "maxmemory-clients": "client-memory", "timeout": "idle-timeout"}
 
-func (s *Server) newSettingsWatch() *settingsWatch {
-	w := &settingsWatch{Server: s, atStart: map[string]string{}}
-	for _, param := range s.backend.Info.Settings() {
+func (s *Server) newSettingsWatch(users *accounts.Accounts, params func() []describe.Param) *settingsWatch {
+	w := &settingsWatch{Server: s, users: users, params: params, atStart: map[string]string{}}
+	for _, param := range params() {
 		w.atStart[param.Name] = param.Value
 	}
 	s.ignored.Store(&s.cfg.Sources.Ignored)
@@ -107,7 +111,7 @@ func (w *settingsWatch) lookAtPassword() {
 	if w.cfg.ResetDefaultUser {
 		w.add("--reset-default-user undoes all changes of the user default at each start", "Take it out of the settings once you can log in.")
 	}
-	if w.cfg.Password == "" || !w.backend.Known() {
+	if w.cfg.Password == "" || !w.users.Known() {
 		return
 	}
 	password, source, value := w.cfg.Password, "RAFTCASK_PASSWORD", "$RAFTCASK_PASSWORD"
@@ -118,7 +122,7 @@ func (w *settingsWatch) lookAtPassword() {
 			password = cmp.Or(now.Text, password)
 		}
 	}
-	user := w.backend.Users().Find(acl.Default)
+	user := w.users.Users().Find(acl.Default)
 	usable := user.On() && !user.Open()
 	if usable && w.checked != [2]string{password, user.Secrets()} {
 		w.checked, w.accepted = [2]string{password, user.Secrets()}, user.Accepts(password)
@@ -157,7 +161,7 @@ func (w *settingsWatch) lookAtCluster(ctx context.Context) {
 }
 
 func (w *settingsWatch) lookAtLimits() {
-	for _, param := range w.backend.Info.Settings() {
+	for _, param := range w.params() {
 		if param.Name == "maxmemory" && w.cfg.Limits.Memory.Default { // it follows the container's memory
 			continue
 		}

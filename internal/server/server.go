@@ -188,7 +188,7 @@ func (s *Server) start(ctx context.Context, healing *datadir.Healing) error {
 	}); err != nil {
 		return err
 	}
-	settings := s.newSettingsWatch() // before a client can change any
+	settings := s.newSettingsWatch(s.backend.Accounts, s.backend.Info.Settings) // before a client can change any
 	// Then the node accepts connections, first from its peers, because commands may need them.
 	s.serve("peer", s.peer.Serve)
 	s.serve("HTTP", s.http.Serve)
