@@ -151,7 +151,8 @@ func (m Members) shake(ctx context.Context, addr string, own tls.Certificate) an
 		return answer{}
 	}
 	defer func() { _ = raw.Close() }() // nothing was sent
-	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
+	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
+	defer stop()
 	conn := tls.Client(raw, &tls.Config{
 		MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, //nolint:gosec // nothing is sent, and the caller judges the chain
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &own, nil },

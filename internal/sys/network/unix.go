@@ -76,7 +76,7 @@ func listenUnix(ctx context.Context, addr string) (net.Listener, error) {
 	if err := os.Chmod(path, mode); err != nil {
 		return nil, errors.Join(err, ln.Close())
 	}
-	return unixListener{ln.(*net.UnixListener), &net.UnixAddr{Net: "unix", Name: path + ":0"}}, nil //nolint:forcetypeassert // by its network
+	return unixListener{ln.(*net.UnixListener), &net.UnixAddr{Net: "unix", Name: path + ":0"}}, nil //nolint:errcheck // its network says so
 }
 
 // unixListener gives both ends of a connection the address PATH:0, as Redis does. A client has no
