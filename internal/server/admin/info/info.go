@@ -67,13 +67,18 @@ func (s *Reporter) Info(ctx context.Context, args [][]byte) command.Reply {
 	if len(args) == 2 && command.IsWord(args[1], "RAFT") { // each SDK asks this 20 times a second in an election
 		return describe.Info(args, []describe.Section{s.raftSection(s.Node.Status(ctx))})
 	}
-	counts := describe.Info(args, []describe.Section{{Title: "Memory"}, {Title: "Keyspace"}}).Text() != ""
-	if _, _, _, led := s.Node.Group().Leader(); counts && led && !s.Node.Group().IsLeader() {
+	if describe.Info(args, []describe.Section{{Title: "Memory"}, {Title: "Keyspace"}}).Text() != "" {
+		s.freshen(ctx)
+	}
+	return describe.Info(args, s.Sections(ctx))
+}
+
+func (s *Reporter) freshen(ctx context.Context) {
+	if _, _, _, led := s.Node.Group().Leader(); led && !s.Node.Group().IsLeader() {
 		limited, cancel := context.WithTimeout(ctx, freshenTime)
 		_ = wait.Shared(ctx, "counts", func() error { return s.Node.Freshen(limited) })
 		cancel()
 	}
-	return describe.Info(args, s.Sections(ctx))
 }
 
 // Sections returns Redis's sections, as far as they mean something here, and one about Raft.

@@ -10,6 +10,7 @@ import (
 
 // Memory answers MEMORY STATS and MEMORY DOCTOR, with the figures of INFO memory.
 func (s *Reporter) Memory(ctx context.Context, name string) command.Reply {
+	s.freshen(ctx)
 	status := s.Node.Status(ctx)
 	stats, index, clients := s.Node.Group().Store().Stats(), s.Node.Group().Memory(), s.Port.Stats().Memory
 	used := machine.HeapBytes() + stats.KeydirBytes + stats.OrderBytes
