@@ -120,7 +120,7 @@ func (m *membership) welcome(ctx context.Context, s *raftInstance, servers []raf
 		var waits *DiskState
 		healing, waits = m.succeeds(ctx, node, &a, string(other.ID))
 		if healing == nil {
-			return m.refuseName(ctx, node, waits)
+			return m.refuseName(ctx, node, string(other.ID), waits)
 		}
 	}
 	if reason := m.levels.refusal(a.MaxLevel); reason != "" {
@@ -148,12 +148,12 @@ func (m *membership) welcome(ctx context.Context, s *raftInstance, servers []raf
 
 // refuseName tells a node that a member has its name. If the node will take that member's place by
 // itself, disk describes the wait.
-func (m *membership) refuseName(ctx context.Context, node gossip.Member, disk *DiskState) error {
+func (m *membership) refuseName(ctx context.Context, node gossip.Member, member string, disk *DiskState) error {
 	name := datadir.NameOf(node.ID)
 	taken := fmt.Sprintf("cluster %s has a member %s already, with a data directory of its own", m.group.clusterID(), name)
 	if disk == nil {
 		return m.refuse(ctx, node, fmt.Sprintf("%s; if that one is lost for good, run \"raftcask cluster remove %s\", and this node takes its place; "+
-			"otherwise start this node with another id", taken, name))
+			"otherwise start this node with another id", taken, member))
 	}
 	disk.Detail = taken + ", which does not answer"
 	_, err := ask(ctx, m.group.send, node.ID, refuseRequest{Reason: disk.String(), Disk: disk})
@@ -212,7 +212,7 @@ func (m *membership) checkAmnesia(ctx context.Context, node gossip.Member) error
 		return err
 	}
 	return m.refuse(ctx, node, fmt.Sprintf("this node is a member of cluster %s, and its data directory is a copy from before it joined: "+
-		"start it with --join and an empty one, and run \"raftcask cluster remove %s\"", m.group.clusterID(), datadir.NameOf(node.ID)))
+		"start it with --join and an empty one, and run \"raftcask cluster remove %s\"", m.group.clusterID(), node.ID))
 }
 
 // refuse tells a node why it is not accepted, and returns the reason as an error.

@@ -560,3 +560,29 @@ func serverOnVolume(volume, segment int64) (*Server, *syncBuffer) {
 	s.cfg.Host.Usage = func() (disk, memory, files vitals.Use) { return vitals.Use{Limit: volume}, memory, files }
 	return s, log
 }
+
+func TestRepeatingTheAdviceKeepsTheRepairedNode(t *testing.T) {
+	withRack(t, 3, nil, func(r *rack) {
+		roles := r.roles()
+		lost, advice := roles[2], ""
+		r.kill(lost)
+		lost.disk = simdisk.NewMem()
+		lost.start()
+		r.await("the status has a command", func() bool {
+			for _, st := range roles[0].node().ClusterStatus(r.t.Context()).Nodes {
+				if st.Disk != nil {
+					advice = strings.Replace(st.Disk.Command, "raftcask cluster", "RAFTCASK", 1)
+				}
+			}
+			return advice != ""
+		})
+		if got := roles[0].do(advice); !strings.Contains(got, "was removed") {
+			r.t.Fatalf("%s: %s", advice, got)
+		}
+		r.awaitWhole()
+		time.Sleep(2 * time.Minute)
+		if got := roles[0].do(advice); !strings.Contains(got, "no such member") {
+			r.t.Errorf("%s, again: %s", advice, got)
+		}
+	})
+}

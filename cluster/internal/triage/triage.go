@@ -192,8 +192,8 @@ func (c *Case) byHand(action Action, reason, when string) Step {
 		replace := "raftcask cluster replace " + name + " NEW"
 		return Step{Action: action, Reason: reason, Command: replace, Advice: when + `, start a new node with --join, and run "` + replace + `"`}
 	}
-	remove := "raftcask cluster remove " + name
-	step := Step{Action: action, Reason: reason, Command: remove, Advice: when + `, run "` + remove + `" once, through another node`}
+	remove := "raftcask cluster remove " + c.Node.ID // by its name, a repetition would remove the repaired node
+	step := Step{Action: action, Reason: reason, Command: remove, Advice: when + `, run "` + remove + `" through another node`}
 	if !c.Node.Replaced {
 		step.Advice += ", and start this one with --join and another, empty directory"
 	}
