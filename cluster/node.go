@@ -267,6 +267,9 @@ func (n *Node) found() bool {
 	if id := n.identity.Get(); id.ClusterID == "" && id.Prepared == nil && len(n.addrs.Alive())+1 < len(n.cfg.Join) && time.Since(n.opened) < seedTimeout {
 		return false
 	}
+	if n.mayBeMissed() {
+		return false
+	}
 	done, err := n.boot.step(n.ctx)
 	if err != nil && n.ctx.Err() == nil {
 		n.log.Info("no cluster yet: creating one with the other new nodes has failed; trying again", "error", err)
