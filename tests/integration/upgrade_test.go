@@ -373,7 +373,6 @@ func TestUpgradeIsRolledBackWithoutPreparation(t *testing.T) {
 	}
 	roll("")
 	awaitStatus(t, first, wayBackIsOpen)
-	c.MustWrite("k", 20, c.Nodes...)
 	backUp(t, filepath.Join(c.Dir, "backup"), c.AddrList())
 	if o := bash(t, c, old+" restore backup by-old --id r1"); o.Code != 0 {
 		t.Errorf("the last release refuses the backup: %v", o)
@@ -384,7 +383,8 @@ func TestUpgradeIsRolledBackWithoutPreparation(t *testing.T) {
 	load.WaitForProgress(t, 100)
 	wantReply(t, first.Ask("DEL", "scores", "leased1", "leased2", "leased3"), int64(4))
 	load.StopAndCheckAll(t, c.Nodes...)
-	c.MustHave("k", 20, startRestored(t, c, filepath.Join(c.Dir, "backup"), "r1", old))
+	restored := startRestored(t, c, filepath.Join(c.Dir, "backup"), "r1", old)
+	wantReply(t, restored.Ask("ZCOUNT", "scores", "0", "1000"), int64(members))
 }
 
 func TestMoveThatLeavesKeysOutAsksAnOldClusterToUpgrade(t *testing.T) {
