@@ -144,10 +144,15 @@ func addScores(tx Tx, args [][]byte, o addOptions) Reply {
 	return o.add(tx, args[1], given)
 }
 
+// bufferedFrom is the number of members from which a sorted set gets a write buffer. The few leaves
+// of a smaller one are often written together anyway.
+const bufferedFrom = 2048
+
 func (o *addOptions) add(tx Tx, key []byte, given []members.Scored) Reply {
 	c := openCollection(tx, key, keyspace.SortedSet)
 	z, last := sortedOf(c), Nil()
 	before, changed := z.Len(), 0
+	c.Buffers = before >= bufferedFrom && levelOf(tx) >= keyspace.LevelPosts
 	for _, g := range given {
 		old, exists := z.Score(g.Member)
 		score, ok := o.decide(g.Score, old, exists)

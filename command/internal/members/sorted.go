@@ -68,9 +68,9 @@ func (z Sorted) Score(member []byte) (score float64, ok bool) {
 func (z Sorted) Put(member []byte, score float64) {
 	named, ordered := itemsOf(member, score)
 	if old, existed := z.Tree.Put(named.Key, named.Value); existed {
-		z.Tree.Remove(scored(binary.BigEndian.Uint64(old), member))
+		z.Tree.RemovePresent(scored(binary.BigEndian.Uint64(old), member))
 	}
-	z.Tree.Put(ordered.Key, nil)
+	z.Tree.PutMissing(ordered.Key)
 }
 
 // Fill puts members into an empty set; see Tree.Fill. If a member comes twice, the tree gets fewer

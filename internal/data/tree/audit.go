@@ -60,7 +60,7 @@ func (a *Audit) claim(key, id []byte, n *node, owner string) {
 	for _, c := range n.children {
 		at := a.node(recordKey(keyspace.NodePrefix, id, c.number))
 		at.parents++
-		at.claimed, at.parent, at.owner = shape{n.level - 1, c.count}, parent, owner
+		at.claimed, at.parent, at.owner = shape{n.level - 1, c.storedCount()}, parent, owner
 	}
 }
 

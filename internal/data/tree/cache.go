@@ -18,7 +18,7 @@ const (
 	// A node is not worth a slot with fewer than minCachedEntries, and is too large with more than
 	// maxCachedBytes.
 	minCachedEntries = 6
-	maxCachedBytes   = 2 * maxLeafBytes
+	maxCachedBytes   = 4 * maxLeafBytes
 	// Between two calls of Release, maxLentTrees use the Cache, and each leaves maxLeftNodes. So a
 	// command on many trees or nodes does not push out all others.
 	maxLentTrees = 4
@@ -78,7 +78,10 @@ func (c *Cache) keep(n *node, room int) int {
 			}
 		}
 	}
-	if len(n.items)+len(n.children) >= minCachedEntries && len(n.encoded) <= maxCachedBytes {
+	switch entries := len(n.items) + len(n.children); {
+	case n.merged:
+		c.recycle(n)
+	case entries >= minCachedEntries && len(n.encoded) <= maxCachedBytes:
 		slot := c.slot(n.level, n.encoded)
 		c.recycle(*slot)
 		*slot = n
@@ -118,14 +121,14 @@ func (c *Cache) spares(level uint8) *[]*node {
 	return &c.spareInner
 }
 
-// take removes and returns the node with this level and these encoded entries, or returns nil.
-func (c *Cache) take(level uint8, encoded []byte) *node {
+// take removes and returns the node with this form and these encoded entries, or returns nil.
+func (c *Cache) take(form uint8, encoded []byte) *node {
 	if c == nil || len(encoded) > maxCachedBytes {
 		return nil
 	}
-	slot := c.slot(level, encoded)
+	slot := c.slot(form&^buffered, encoded)
 	n := *slot
-	if n == nil || n.level != level || !bytes.Equal(n.encoded, encoded) {
+	if n == nil || n.form != form || !bytes.Equal(n.encoded, encoded) {
 		return nil
 	}
 	*slot = nil

@@ -17,10 +17,14 @@ const idBytes = 10
 // node is a leaf with items, or an inner node with children. Only the root may be empty.
 type node struct {
 	level    uint8 // 0 is a leaf
-	dirty    bool  // Save must write it; then its parent is dirty too
+	form     uint8 // the level as it is encoded, perhaps with the bit buffered
+	dirty    bool  // Save must visit it; then its parent is dirty too
+	passed   bool  // it is dirty only because a node below it is, so Save need not write it
+	merged   bool  // it has taken posts since it was read, and so differs from its record
 	size     int   // of the encoded items
 	items    []Item
 	children []child
+	emptied  []child // its record has these children too, but posts have removed all their items
 	// encoded has the entries as they were last read or saved. Until the node changes, all its keys,
 	// values and separators are parts of these bytes.
 	encoded []byte
@@ -28,8 +32,10 @@ type node struct {
 
 type child struct {
 	number    uint64 // 0 until Save gives it one
-	count     int
+	count     int    // of its items, after the posts
 	separator []byte // means nothing in the first child
+	posts     []byte // changes that its record lacks; see posts.go
+	crowded   bool   // it, or a node below it
 	node      *node  // nil until it is read
 }
 
@@ -43,11 +49,11 @@ func (n *node) count() int {
 
 // child returns child i of n, and keeps it in memory.
 func (t *Tree) child(n *node, i int) *node {
-	const entryBytes = 48 // of an Item or a child
+	const entryBytes = 64 // about that of an Item or a child
 	c := &n.children[i]
 	if c.node == nil {
 		c.node = t.peek(n, i, t.cache)
-		t.kept += c.node.size + entryBytes*(len(c.node.items)+len(c.node.children))
+		t.kept += max(c.node.size, len(c.node.encoded)) + entryBytes*(len(c.node.items)+len(c.node.children))
 	}
 	return c.node
 }
@@ -94,9 +100,9 @@ func (t *Tree) Save() (head []byte) {
 		t.id = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint16(nil, t.slot), rand.Uint64())
 	}
 	t.saveChildren(t.root)
-	t.root.dirty = false
-	head = make([]byte, 0, len(t.Extra)+idBytes+16+t.root.size+t.root.innerSize())
-	head = append(appendBytes(head, t.Extra), t.root.level)
+	t.root.dirty, t.root.passed = false, false
+	head = make([]byte, 0, len(t.Extra)+idBytes+16+t.root.chooseForm())
+	head = append(appendBytes(head, t.Extra), t.root.form)
 	if t.HasNodes() {
 		head = binary.AppendUvarint(append(head, t.id...), t.last)
 	}
@@ -115,8 +121,11 @@ func (t *Tree) saveChildren(n *node) {
 			c.number = t.last
 		}
 		t.saveChildren(c.node)
-		t.store.Write(recordKey(keyspace.NodePrefix, t.id, c.number), c.node.encode(), keyspace.Node)
-		c.node.dirty = false
+		if !c.node.passed {
+			t.store.Write(recordKey(keyspace.NodePrefix, t.id, c.number), c.node.encode(), keyspace.Node)
+			c.posts, c.crowded = nil, c.node.isCrowded()
+		}
+		c.node.dirty, c.node.passed = false, false
 	}
 }
 
@@ -126,7 +135,8 @@ func recordKey(prefix string, id []byte, number uint64) []byte {
 }
 
 func (n *node) encode() []byte {
-	return n.appendEntries(append(make([]byte, 0, 1+n.size+n.innerSize()), n.level))
+	record := make([]byte, 0, 1+n.chooseForm())
+	return n.appendEntries(append(record, n.form))
 }
 
 // appendEntries encodes the entries, and makes the node refer to the result. So the node lets go of
@@ -141,8 +151,11 @@ func (n *node) appendEntries(b []byte) []byte {
 	for i := range n.children {
 		c := &n.children[i]
 		b, c.separator = appendField(binary.AppendUvarint(binary.AppendUvarint(b, c.number), uint64(c.count)), c.separator)
+		if n.form&buffered != 0 {
+			b = c.appendBuffer(b)
+		}
 	}
-	n.encoded = b[first:]
+	n.encoded, n.merged = b[first:], false
 	return b
 }
 
@@ -189,11 +202,11 @@ func uvarintSize(x uint64) int { return (bits.Len64(x|1) + 6) / 7 }
 func (t *Tree) decodeHead(head []byte) error {
 	d := decoder{rest: head, cache: t.cache}
 	t.Extra = d.bytes()
-	level := d.level()
-	if level > 0 {
+	form := d.level()
+	if form > 0 {
 		t.id, t.last = d.take(idBytes), d.uvarint()
 	}
-	if t.root = d.entries(level); d.bad {
+	if t.root = d.entries(form); d.bad {
 		return fmt.Errorf("%w: its head is malformed", ErrDamaged)
 	}
 	return nil
@@ -204,9 +217,13 @@ func decodeChild(record []byte, level uint8, c *child, cache *Cache) (*node, err
 	if record == nil {
 		return nil, fmt.Errorf("%w: node %d is missing", ErrDamaged, c.number)
 	}
-	d := decoder{rest: record, cache: cache}
+	d := decoder{rest: record, cache: cache, spare: c.added()}
 	n := d.entries(d.level())
-	if d.bad || n.level != level-1 || n.count() != c.count {
+	fits := !d.bad && n.level == level-1
+	if fits && len(c.posts) > 0 {
+		fits = n.take(c.posts)
+	}
+	if !fits || n.count() != c.count {
 		return nil, fmt.Errorf("%w: node %d does not fit its parent", ErrDamaged, c.number)
 	}
 	return n, nil
@@ -223,6 +240,7 @@ type decoder struct {
 	rest  []byte
 	bad   bool
 	cache *Cache // may be nil
+	spare int    // a leaf gets room for so many more items
 }
 
 func (d *decoder) fail() { d.rest, d.bad = nil, true }
@@ -269,15 +287,19 @@ func (d *decoder) level() uint8 {
 }
 
 // entries reads the rest as a node.
-func (d *decoder) entries(level uint8) *node {
-	if n := d.cache.take(level, d.rest); n != nil {
+func (d *decoder) entries(form uint8) *node {
+	if n := d.cache.take(form, d.rest); n != nil {
 		return n
 	}
+	if form == buffered { // a leaf has no posts
+		d.fail()
+	}
+	level := form &^ buffered
 	n := d.cache.takeSpare(level)
 	if n == nil {
-		n = d.newNode(level)
+		n = d.newNode(form)
 	}
-	n.level, n.encoded = level, d.rest
+	n.level, n.form, n.encoded = level, form, d.rest
 	if level == 0 {
 		n.size = len(d.rest)
 		for len(d.rest) > 0 {
@@ -292,7 +314,11 @@ func (d *decoder) entries(level uint8) *node {
 			break
 		}
 		room -= count
-		n.children = append(n.children, child{number: number, count: int(count), separator: d.bytes()})
+		c := child{number: number, count: int(count), separator: d.bytes()}
+		if form&buffered != 0 {
+			c.posts, c.crowded = d.buffer()
+		}
+		n.children = append(n.children, c)
 	}
 	if len(n.children) == 0 {
 		d.fail()
@@ -301,8 +327,8 @@ func (d *decoder) entries(level uint8) *node {
 }
 
 // newNode returns an empty node with room for the entries in the rest, and for one more.
-func (d *decoder) newNode(level uint8) *node {
-	entries := 1
+func (d *decoder) newNode(form uint8) *node {
+	entries, level := 1, form&^buffered
 	for ahead := *d; len(ahead.rest) > 0; entries++ {
 		if level == 0 {
 			ahead.bytes()
@@ -311,9 +337,12 @@ func (d *decoder) newNode(level uint8) *node {
 			ahead.uvarint()
 		}
 		ahead.bytes()
+		if form&buffered != 0 {
+			ahead.buffer()
+		}
 	}
 	if level == 0 {
-		return &node{items: make([]Item, 0, entries)}
+		return &node{items: make([]Item, 0, entries+d.spare)}
 	}
 	return &node{children: make([]child, 0, entries)}
 }

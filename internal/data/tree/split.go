@@ -43,6 +43,9 @@ func (t *Tree) insert(item Item) {
 	for _, s := range t.path[:len(t.path)-1] {
 		s.node.children[s.i].count++
 	}
+	if leaf.merged { // a split must not separate it from its posts
+		t.touch(leaf)
+	}
 	// The item gets a leaf of its own at an end, and beside a single item. Then the old leaf, which
 	// may be large, is not written again.
 	if n := len(leaf.items); n > 0 && leaf.size+size > maxLeafBytes && (where != inside || n == 1) {
@@ -74,7 +77,21 @@ func (t *Tree) replace(value []byte) {
 		t.charge(change)
 	}
 	t.touch(leaf)
-	t.rebalance(t.splitLeaf(leaf), inside)
+	pieces, above := t.splitLeaf(leaf), t.path[:len(t.path)-1]
+	if pieces != nil || len(above) == 0 || slices.ContainsFunc(above, step.hasBuffer) {
+		t.rebalance(pieces, inside)
+		return
+	}
+	for _, s := range above { // no entry has changed
+		if !s.node.dirty {
+			s.node.dirty, s.node.passed = true, true
+		}
+	}
+}
+
+func (s step) hasBuffer() bool {
+	c := &s.node.children[s.i]
+	return len(c.posts) > 0 || c.crowded
 }
 
 func (t *Tree) edge() edge {
@@ -95,13 +112,14 @@ func (t *Tree) edge() edge {
 // touch notes that Save must write a node.
 func (t *Tree) touch(n *node) {
 	switch {
-	case n.dirty:
+	case n.dirty && !n.passed:
 	case n.level == 0:
 		t.charge(nodeOverhead + n.size)
 	default:
-		t.charge(nodeOverhead + maxInnerBytes)
+		t.charge(nodeOverhead + max(maxInnerBytes, len(n.encoded)))
+		t.dropEmptied(n)
 	}
-	n.dirty = true
+	n.dirty, n.passed = true, false
 }
 
 func (t *Tree) charge(size int) {

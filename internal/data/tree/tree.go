@@ -20,7 +20,9 @@
 //	id     hash slot u16, 8 random bytes
 //
 //	entry of level 0   key bytes, value bytes
-//	any other entry    number of the child, count of its items, separator bytes
+//	any other entry    number of the child, count of its items, separator bytes, [buffer]
+//	buffer             length of the posts * 2 + (1 if crowded), posts; if the level has the bit 0x80
+//	post               length of the key * 2 + (1 if it is removed), key; see posts.go
 //
 // A separator is greater than all keys before its child, and not greater than any key in it. One of
 // maxSeparatorBytes may have been cut off; see Tree.reaches. Numbers are never used again. Nodes
@@ -68,6 +70,8 @@ type Item struct{ Key, Value []byte }
 type Tree struct {
 	// Extra has a few bytes that the caller keeps in the head.
 	Extra []byte
+	// Buffers lets PutMissing and RemovePresent make posts, which need keyspace.LevelPosts.
+	Buffers bool
 
 	store Store
 	cache *Cache // may be nil
@@ -259,6 +263,7 @@ func (t *Tree) Delete(from, to int) {
 			break
 		}
 		t.free(t.root.children[0])
+		t.dropEmptied(below)
 		t.root = below
 	}
 }
@@ -301,11 +306,12 @@ func (t *Tree) drop(level uint8, children []child) {
 		case c.node != nil:
 			t.growth -= c.node.size
 			t.drop(level-1, c.node.children)
+			t.dropEmptied(c.node)
 			t.free(c)
 		case level == 1:
 			t.free(c)
 		default:
-			unread = append(unread, child{number: c.number, count: c.count})
+			unread = append(unread, child{number: c.number, count: c.storedCount()})
 		}
 	}
 	if unread != nil {
@@ -353,9 +359,14 @@ func (t *Tree) seekKey(key []byte) (leaf *node, i int, found bool) {
 		t.path = append(t.path, step{n, i})
 		n = t.child(n, i)
 	}
-	i, found = slices.BinarySearchFunc(n.items, key, func(it Item, key []byte) int { return bytes.Compare(it.Key, key) })
+	i, found = n.find(key)
 	t.path = append(t.path, step{n, i})
 	return n, i, found
+}
+
+// find returns the place in a leaf where a key is or belongs.
+func (n *node) find(key []byte) (i int, found bool) {
+	return slices.BinarySearchFunc(n.items, key, func(it Item, key []byte) int { return bytes.Compare(it.Key, key) })
 }
 
 // reaches reports whether a key belongs to child i of n or to a later one. If the key begins with a

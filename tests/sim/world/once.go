@@ -78,8 +78,9 @@ func hadNoMemory(reply any) bool {
 }
 
 // countOnce counts with slots of different paces. So some are used again only after several
-// elections.
+// elections. One more slot keeps a sorted set.
 func countOnce(p *program) {
+	rankOnce(p)
 	for i := range 6 {
 		s := &slot{program: p, id: "counter" + strconv.Itoa(i)}
 		refused := 0
