@@ -82,6 +82,7 @@ type callConn struct {
 	proof    *proof    // the credentials with which link.dial made the connection; nil without TLS
 	maxBytes int
 	out      *outbox
+	brief    bool          // see Kind.brief
 	greeted  chan struct{} // closed when the field clock is set
 	done     chan struct{} // closed when the field dead is set
 
@@ -108,7 +109,7 @@ type callResult struct {
 // newCallConn starts the goroutines of a connection after its handshake.
 func (p *Peer) newCallConn(conn net.Conn, closer io.Closer, kind Kind) (*callConn, bool) {
 	c := &callConn{
-		conn: conn, closer: closer, maxBytes: p.cfg.MaxMessageBytes, out: newOutbox(kind),
+		conn: conn, closer: closer, maxBytes: p.cfg.MaxMessageBytes, out: newOutbox(kind), brief: kind.brief(),
 		greeted: make(chan struct{}), done: make(chan struct{}), pending: make(map[uint64]chan callResult),
 	}
 	run := func(loop func() error) func() { return func() { c.fail(loop()) } }
@@ -140,7 +141,11 @@ func (c *callConn) call(ctx context.Context, req []byte) ([]byte, error) {
 	if limited {
 		f.time = clock.deadline(deadline)
 	}
-	if err := c.out.push(ctx.Done(), f); err != nil {
+	push := c.out.push
+	if c.brief && c.silentSince.Load() == nil { // the peer has answered since the last write, so it reads
+		push = c.out.pushNow
+	}
+	if err := push(ctx.Done(), f); err != nil {
 		c.withdraw(id, result)
 		return nil, notSent(err)
 	}

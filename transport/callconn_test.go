@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -217,6 +218,29 @@ func TestSlowHandlerIsNotSilence(t *testing.T) {
 
 // If a handler returns an error only because its context has ended, the caller must not get this
 // error as the answer.
+// The goroutine that reads a confirmation also handles it, and may have to wait for a vote's sync.
+func TestSlowConfirmationHoldsUpNoProbeAndNoOtherCall(t *testing.T) {
+	overPipe(t, func(t *testing.T, c *callConn, theirs net.Conn) {
+		go pipePeer(t).serveCalls(theirs, theirs, Hello{NodeID: "n2", Kind: KindConfirm}, func(_ context.Context, _ Hello, req []byte) ([]byte, error) {
+			time.Sleep(time.Duration(len(req)) * deadAfter)
+			return req, nil
+		})
+		var calls sync.WaitGroup
+		for _, req := range []string{"slow", "", "slower", ""} {
+			calls.Go(func() {
+				began := time.Now()
+				answer, err := c.call(t.Context(), []byte(req))
+				if err != nil || string(answer) != req || time.Since(began) > time.Duration(len(req))*deadAfter+inlineTime {
+					t.Errorf("%q got %q, %v after %v", req, answer, err, time.Since(began))
+				}
+			})
+			time.Sleep(time.Millisecond)
+		}
+		calls.Wait()
+		c.fail(nil)
+	})
+}
+
 func TestHandlerThatWasStoppedGivesNoAnswer(t *testing.T) {
 	for what, callTimeout := range map[string]time.Duration{"the caller's timeout": time.Millisecond, "the peer": 0} {
 		synctest.Test(t, func(t *testing.T) {

@@ -275,3 +275,7 @@ func refuseCluster(kind Kind, accepting, dialing string) string {
 		return fmt.Sprintf("this node belongs to cluster %q, you belong to cluster %q", accepting, dialing)
 	}
 }
+
+// brief reports whether the calls of a kind have a few bytes, and are mostly answered at once. For
+// such a call, the hand-offs between goroutines would be most of the cost.
+func (k Kind) brief() bool { return k == KindConfirm }

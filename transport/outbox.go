@@ -32,6 +32,8 @@ const (
 type outbox struct {
 	wake       wait.Signal // there is a frame in the queue, or the outbox was closed
 	shareBytes int         // frames share a Write up to this size
+	// writer holds the connection's writer while run has begun and no goroutine writes.
+	writer chan *writer
 
 	mu sync.Mutex
 	// mu guards the following fields. The writer also holds mu while it encodes frames, so a caller
@@ -42,10 +44,18 @@ type outbox struct {
 	closed bool
 }
 
+// writer belongs to the goroutine that has taken it from outbox.writer.
+type writer struct {
+	conn  net.Conn
+	wrote func() // called after each successful write
+	buf   []byte
+	err   error // of the first write that has failed
+}
+
 // newOutbox returns the outbox of a connection of a kind. Control messages share no Write: where a
 // link loses large packets, two of them would hang the connection by which the nodes find that out.
 func newOutbox(kind Kind) *outbox {
-	o := &outbox{wake: wait.NewSignal()}
+	o := &outbox{wake: wait.NewSignal(), writer: make(chan *writer, 1)}
 	if kind != KindControl {
 		o.shareBytes = writeBytes
 	}
@@ -55,6 +65,31 @@ func newOutbox(kind Kind) *outbox {
 // push queues a frame. If the queue is full, push waits for room. It returns errOutboxFull if the
 // channel done is closed first, and errConnDead if the outbox is closed.
 func (o *outbox) push(done <-chan struct{}, f frame) error {
+	err := o.enqueue(done, f)
+	o.wake.Notify()
+	return err
+}
+
+// pushNow is push, but the caller writes the frame itself unless a write is under way. That saves a
+// hand-off. It is for a short frame, when the socket is known to have room.
+func (o *outbox) pushNow(done <-chan struct{}, f frame) error {
+	if err := o.enqueue(done, f); err != nil {
+		return err
+	}
+	select {
+	case w := <-o.writer:
+		more := o.writeSome(w) || w.err != nil
+		o.writer <- w
+		if !more {
+			return nil
+		}
+	default:
+	}
+	o.wake.Notify()
+	return nil
+}
+
+func (o *outbox) enqueue(done <-chan struct{}, f frame) error {
 	size := frameHeadBytes + len(f.payload)
 	for {
 		o.mu.Lock()
@@ -66,7 +101,6 @@ func (o *outbox) push(done <-chan struct{}, f frame) error {
 			o.queue = append(o.queue, f)
 			o.bytes += size
 			o.mu.Unlock()
-			o.wake.Notify()
 			return nil
 		}
 		if o.room == nil {
@@ -116,39 +150,53 @@ func (o *outbox) close() (unsent []uint64) {
 // run writes until the outbox is closed or a write fails. It calls the function wrote after each
 // successful write.
 func (o *outbox) run(conn net.Conn, wrote func()) error {
-	var buf []byte
+	o.writer <- &writer{conn: conn, wrote: wrote}
 	for range o.wake {
 		runtime.Gosched() // other goroutines can queue their frames first: this makes 64 callers 1.7 times as fast, and a single one not slower
-		for {
-			var open bool
-			if buf, open = o.take(buf[:0]); !open {
-				return nil
-			}
-			if len(buf) == 0 {
-				break
-			}
-			timeout := writeTimeout + time.Duration(len(buf)>>20)*time.Second
-			if err := conn.SetWriteDeadline(time.Now().Add(timeout)); err != nil {
-				return err
-			}
-			if _, err := conn.Write(buf); err != nil {
-				return err
-			}
-			wrote()
-			if cap(buf) > keepBufferBytes {
-				buf = nil
-			}
+		w := <-o.writer
+		for more := true; more; {
+			more = o.writeSome(w)
 		}
+		if errors.Is(w.err, errConnDead) {
+			return nil
+		}
+		if w.err != nil {
+			return w.err
+		}
+		o.writer <- w
 	}
 	return nil
 }
 
-// take encodes the first frames of the queue. It returns false if the outbox is closed.
-func (o *outbox) take(buf []byte) ([]byte, bool) {
+// writeSome makes one Write, and reports whether frames are left for another.
+func (o *outbox) writeSome(w *writer) (more bool) {
+	if w.err != nil {
+		return false
+	}
+	w.buf, more, w.err = o.take(w.buf[:0])
+	if len(w.buf) == 0 {
+		return false
+	}
+	w.err = w.conn.SetWriteDeadline(time.Now().Add(writeTimeout + time.Duration(len(w.buf)>>20)*time.Second))
+	if w.err == nil {
+		_, w.err = w.conn.Write(w.buf)
+	}
+	if w.err != nil {
+		return false
+	}
+	w.wrote()
+	if cap(w.buf) > keepBufferBytes {
+		w.buf = nil
+	}
+	return more
+}
+
+// take encodes the first frames of the queue. It returns errConnDead if the outbox is closed.
+func (o *outbox) take(buf []byte) (_ []byte, more bool, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.closed {
-		return buf, false
+		return buf, false, errConnDead
 	}
 	n := 0
 	for n < len(o.queue) && (n == 0 || len(buf)+frameHeadBytes+len(o.queue[n].payload) <= o.shareBytes) {
@@ -156,7 +204,7 @@ func (o *outbox) take(buf []byte) ([]byte, bool) {
 		n++
 	}
 	o.drop(0, n)
-	return buf, true
+	return buf, len(o.queue) > 0, nil
 }
 
 // drop deletes queue[i:j] and lets waiting pushers try again. The caller holds mu.

@@ -21,6 +21,9 @@ const (
 	readBufferBytes = 64 << 10
 
 	maxErrorBytes = 4 << 10 // limits the text of a handler's error
+
+	// inlineTime is how long a handler may keep the goroutine that reads its connection.
+	inlineTime = 10 * time.Millisecond
 )
 
 // callServer is the accepting side of one connection that carries calls.
@@ -35,6 +38,7 @@ type callServer struct {
 	slots    chan struct{} // one token per request that is being handled
 	handlers sync.WaitGroup
 	replied  atomic.Int64 // the time in the last reply
+	ended    chan error   // gets the reason why the connection cannot be read
 }
 
 // serveCalls answers the calls of one connection until it breaks or the Peer closes. It returns
@@ -42,7 +46,7 @@ type callServer struct {
 func (p *Peer) serveCalls(conn net.Conn, closer io.Closer, from Hello, handler Handler) {
 	s := &callServer{
 		conn: conn, closer: closer, from: from, handler: handler, accepted: time.Now(), maxBytes: p.cfg.MaxMessageBytes,
-		out: newOutbox(from.Kind), slots: make(chan struct{}, maxInFlight),
+		out: newOutbox(from.Kind), slots: make(chan struct{}, maxInFlight), ended: make(chan error, 1),
 	}
 	ctx, cancel := context.WithCancel(p.ctx)
 	written := make(chan struct{})
@@ -52,7 +56,11 @@ func (p *Peer) serveCalls(conn net.Conn, closer io.Closer, from Hello, handler H
 		_ = s.closer.Close()           // this ends the reading loop
 	}()
 
-	err := s.read(ctx)
+	err := s.reply(ctx, frame{id: probeID}) // it tells the caller the time
+	if err == nil {
+		s.startReading(ctx, bufio.NewReaderSize(&answering{server: s, ctx: ctx}, readBufferBytes))
+		err = <-s.ended
+	}
 	cancel()
 	s.out.close()
 	_ = s.closer.Close() // the connection is broken or no longer needed
@@ -63,13 +71,18 @@ func (p *Peer) serveCalls(conn net.Conn, closer io.Closer, from Hello, handler H
 	}
 }
 
-// read starts a handler for each request until the connection ends. First it sends a probe, which
-// tells the caller the time.
-func (s *callServer) read(ctx context.Context) error {
-	if err := s.reply(ctx, frame{id: probeID}); err != nil {
-		return err
-	}
-	r := bufio.NewReaderSize(&answering{server: s, ctx: ctx}, readBufferBytes)
+func (s *callServer) startReading(ctx context.Context, r *bufio.Reader) {
+	s.handlers.Go(func() {
+		if err := s.read(ctx, r); err != nil {
+			s.ended <- err
+		}
+	})
+}
+
+// read starts a handler for each request until the connection ends. It handles a lone brief request
+// itself. If that takes long, as when the node stores a vote, another goroutine goes on reading and
+// answers the probes. Then read returns nil.
+func (s *callServer) read(ctx context.Context, r *bufio.Reader) error {
 	var head [frameHeadBytes]byte
 	for {
 		f, err := readFrame(r, &head, s.maxBytes)
@@ -84,9 +97,17 @@ func (s *callServer) read(ctx context.Context) error {
 		}
 		select {
 		case s.slots <- struct{}{}:
-			s.handlers.Go(func() { s.handle(ctx, f) })
 		case <-ctx.Done():
 			return ctx.Err()
+		}
+		if !s.from.Kind.brief() || len(s.slots) > 1 {
+			s.handlers.Go(func() { s.handle(ctx, f) })
+			continue
+		}
+		relief := time.AfterFunc(inlineTime, func() { s.startReading(ctx, r) })
+		s.handle(ctx, f)
+		if !relief.Stop() {
+			return nil
 		}
 	}
 }
@@ -112,6 +133,9 @@ func (a *answering) Read(b []byte) (int, error) {
 func (s *callServer) reply(ctx context.Context, f frame) error {
 	f.time = time.Since(s.accepted)
 	s.replied.Store(int64(f.time))
+	if s.from.Kind.brief() && f.id != probeID {
+		return s.out.pushNow(ctx.Done(), f)
+	}
 	return s.out.push(ctx.Done(), f)
 }
 

@@ -24,6 +24,10 @@ type Coalescer[T any] struct {
 	mu   sync.Mutex
 	next *waiting[T] // callers who wait for the next answer; nil if there are none
 	over bool
+	// asking counts the questions that are under way. crowded says that the last caller who joined
+	// has met another one.
+	asking  int
+	crowded bool
 }
 
 // waiting is a set of callers who get the same answer.
@@ -44,11 +48,32 @@ func (c *Coalescer[T]) join() *waiting[T] {
 	if c.over {
 		return nil
 	}
+	c.crowded = c.next != nil || c.asking > 0
 	if c.next == nil {
 		c.next = &waiting[T]{done: make(chan struct{})}
 	}
 	c.wake.Notify()
 	return c.next
+}
+
+// alone calls ask on the caller's goroutine if no other caller seems to be about, and reports
+// whether ask has succeeded. Its answer serves nobody else.
+func (c *Coalescer[T]) alone(ask func() bool) bool {
+	c.mu.Lock()
+	if c.over || c.crowded || c.next != nil || c.asking > 0 {
+		c.mu.Unlock()
+		return false
+	}
+	c.asking++
+	c.mu.Unlock()
+	defer c.asked()
+	return ask()
+}
+
+func (c *Coalescer[T]) asked() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.asking--
 }
 
 // Ask makes sure that the question will be asked after this call. It does not wait for the answer.
@@ -109,9 +134,13 @@ func (c *Coalescer[T]) answer(last bool, ask func() (T, error)) {
 	c.mu.Lock()
 	now := c.next
 	c.next, c.over = nil, c.over || last
+	if now != nil {
+		c.asking++
+	}
 	c.mu.Unlock()
 	if now != nil {
 		now.answer, now.err = ask()
+		c.asked()
 		close(now.done)
 	}
 }

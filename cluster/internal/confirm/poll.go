@@ -33,6 +33,7 @@ type poll struct {
 	mu       sync.Mutex
 	quickest []string
 	askedAll time.Time
+	prompt   bool // the last run has succeeded well within askRestAfter
 }
 
 // answer is what a voter has said.
@@ -54,6 +55,7 @@ func (p *poll) run(ctx context.Context, voters []string, needed int, term uint64
 			p.asks.Go(func() { answers <- p.askAndPromise(ctx, v, id, term, promise) })
 		}
 	}
+	began := time.Now()
 	first, rest := p.split(voters, needed)
 	ask(first)
 	late := time.NewTimer(askRestAfter)
@@ -70,7 +72,7 @@ func (p *poll) run(ctx context.Context, voters []string, needed int, term uint64
 					continue
 				}
 				p.mu.Lock()
-				p.quickest = agreed
+				p.quickest, p.prompt = agreed, time.Since(began) < askRestAfter/2
 				p.mu.Unlock()
 				return promised, nil
 			}
@@ -82,6 +84,30 @@ func (p *poll) run(ctx context.Context, voters []string, needed int, term uint64
 		rest = nil
 	}
 	return false, fmt.Errorf("%w: %d of %d other voters agreed, %d are needed: %w", ErrNotConfirmed, len(agreed), len(voters), needed, err)
+}
+
+// runAlone is run without a goroutine, for a majority that needs one more voter at most. It asks only
+// the voter that has just answered promptly, and gives up after askRestAfter.
+func (p *poll) runAlone(ctx context.Context, voters []string, needed int, term uint64) (agreed bool) {
+	if needed != 1 {
+		return needed <= 0
+	}
+	p.mu.Lock()
+	quickest, usable := p.quickest, p.prompt && time.Since(p.askedAll) < askAllEvery
+	p.mu.Unlock()
+	if !usable || !slices.Contains(voters, quickest[0]) {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, askRestAfter)
+	defer cancel()
+	id := p.id.Add(1)
+	if p.askVoter(ctx, quickest[0], encodeConfirm(p.group, id, term), id, term) == nil {
+		return true
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.quickest, p.prompt = nil, false // the next run asks all at once
+	return false
 }
 
 // split divides the voters into those who are asked at once, and the rest.

@@ -97,8 +97,36 @@ func (r *Rounds) Stop() {
 // confirms that this node leads.
 func (r *Rounds) Confirm(ctx context.Context) error {
 	r.opts.Stats.Reads.Add(1)
+	if r.reads.alone(func() bool { return r.askAlone(ctx) }) {
+		return nil
+	}
 	_, err := r.reads.Wait(ctx)
 	return err
+}
+
+// askAlone runs a round on the goroutine of a lone read, which saves four hand-offs. It gives up at
+// the first delay or doubt, and leaves the read to an ordinary round. Only those get leases.
+func (r *Rounds) askAlone(ctx context.Context) (confirmed bool) {
+	term, ok := r.opts.Leading()
+	if !ok || r.lease.possible(term) {
+		return false
+	}
+	others, needed := r.majorityOf()
+	if !r.poll.runAlone(ctx, others, needed, term) {
+		return false
+	}
+	r.opts.Stats.Rounds.Add(1)
+	now, ok := r.opts.Leading()
+	return ok && now == term
+}
+
+// majorityOf returns the other voters, and how many of them must agree.
+func (r *Rounds) majorityOf() (others []string, needed int) {
+	others, self := r.opts.Voters()
+	if self {
+		return others, (len(others) + 1) / 2
+	}
+	return others, len(others)/2 + 1
 }
 
 // ask runs one round.
@@ -126,11 +154,7 @@ func (r *Rounds) ask() error {
 // promise, the leader gets a lease.
 func (r *Rounds) majority(term uint64) error {
 	lease := r.lease.begin()
-	others, self := r.opts.Voters()
-	needed := len(others)/2 + 1
-	if self {
-		needed = (len(others) + 1) / 2
-	}
+	others, needed := r.majorityOf()
 	var promise time.Duration
 	if r.lease.possible(term) {
 		promise = r.lease.length

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/cluster/internal/clock"
@@ -218,4 +219,63 @@ func TestConfirmMessages(t *testing.T) {
 			t.Errorf("% x was understood: as a request %v, as an answer %v", b, err1, err2)
 		}
 	}
+}
+
+// loneReader returns Rounds of three voters whose next read runs its round itself. After the
+// function that it also returns, the voters answer as told.
+func loneReader(t *testing.T, q *fakeQuorum) (*Rounds, func(reply)) {
+	t.Helper()
+	var answer atomic.Pointer[reply]
+	voter := func(ctx context.Context, round, term uint64) (confirmAnswer, error) {
+		return (*answer.Load())(ctx, round, term)
+	}
+	answer.Store(new(at(q.term)))
+	r := testRounds(t, q, map[string]reply{"b": voter, "c": voter})
+	if err := r.Confirm(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	synctest.Wait()
+	if !r.reads.alone(func() bool { return r.askAlone(t.Context()) }) {
+		t.Fatal("a lone read does not run its own round")
+	}
+	return r, func(next reply) { answer.Store(&next) }
+}
+
+func TestLoneReadNeedsTheSameMajorityAndKeepsItsDeadline(t *testing.T) {
+	const term, patience = 7, askRestAfter / 2
+	q := &fakeQuorum{self: true, others: []string{"b", "c"}}
+	deposed := func(ctx context.Context, round, term uint64) (confirmAnswer, error) {
+		q.set(term+1, false)
+		return at(term)(ctx, round, term)
+	}
+	for name, voters := range map[string]reply{"silent": silent, "newer": at(term + 1), "older": at(term - 1), "deposed meanwhile": deposed} {
+		synctest.Test(t, func(t *testing.T) {
+			q.set(term, true)
+			r, answerWith := loneReader(t, q)
+			answerWith(voters)
+			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			defer cancel()
+			began := time.Now()
+			if err := r.Confirm(ctx); err == nil || time.Since(began) > patience {
+				t.Errorf("%s: the read got %v after %v", name, err, time.Since(began))
+			}
+		})
+	}
+}
+
+func TestLoneReadWaitsBrieflyForAVoterThatFallsSilent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, answerWith := loneReader(t, &fakeQuorum{term: 7, leads: true, self: true, others: []string{"b", "c"}})
+		var asked atomic.Int32
+		answerWith(func(ctx context.Context, round, term uint64) (confirmAnswer, error) {
+			if asked.Add(1) <= 2 { // the lone read, and one voter of the next round
+				return silent(ctx, round, term)
+			}
+			return at(term)(ctx, round, term)
+		})
+		began := time.Now()
+		if err := r.Confirm(t.Context()); err != nil || time.Since(began) != askRestAfter {
+			t.Errorf("the read got %v after %v", err, time.Since(began))
+		}
+	})
 }
