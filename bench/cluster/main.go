@@ -79,6 +79,7 @@ var benchmarks = []benchmark{
 	{"fields", "fields that expire, and functions,", measureFields},
 	{"jobs", "job queues beside Redis", measureJobs},
 	{"waitaof", "only the rows of -collections and -jobs beside -valkey,", measureWaitAOF},
+	{"costs", "the leader's processor time for single commands, beside -before,", measureCosts},
 	{"containers", "growth with nodes and with clusters, and data larger than the memory,", measureContainers},
 	{"http", "the HTTP API beside the Redis port", measureHTTP},
 	{"distance", "nodes that are far apart, beside etcd,", measureDistance},
@@ -139,7 +140,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs.IntVar(&o.rounds, "rounds", 3, "rounds per workload and system; the median counts")
 	fs.DurationVar(&o.syncDelay, "sync-delay", 2*time.Millisecond, "measure writes again with this delay added to each sync; 0: skip this part")
 	fs.IntVar(&o.large, "large", 10_000_000, "keys or members in the parts that measure size; a multiple of 100,000")
-	fs.Func("only", "measure only the rows of the comparison, of -jobs, -waitaof, -long or -distance, or the parts of -containers, whose name matches this `regexp`; no result file unless -out names one", func(s string) (err error) {
+	fs.Func("only", "measure only the rows of the comparison, of -jobs, -waitaof, -costs, -long or -distance, or the parts of -containers, whose name matches this `regexp`; no result file unless -out names one", func(s string) (err error) {
 		o.only, err = regexp.Compile(s)
 		return err
 	})
