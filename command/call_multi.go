@@ -143,7 +143,9 @@ func parseTransaction(args [][]byte) (watched []Watched, calls []Call, err error
 		mark := d.uvarint()
 		watched = append(watched, Watched{Key: key, Index: mark >> 1, Existed: mark&1 != 0})
 	}
-	for range d.count(1) {
+	n := d.count(1)
+	calls = make([]Call, 0, min(n, len(rest)))
+	for range n {
 		call, err := newCall(take(d.uvarint()))
 		if d.err != nil {
 			break

@@ -27,6 +27,17 @@ const (
 	// attemptSteps is about the work of that time. A command may spend it in advance, for work that
 	// cannot be interrupted.
 	attemptSteps = 1 << 14
+	// A transaction or a script earns partTime and partSteps with each command that it finishes, up
+	// to one for each of its arguments, and for maxParts. As a long command it would hold other
+	// writes up for about that time too, with its last entry, and would have run twice.
+	partTime  = 10 * time.Microsecond
+	partSteps = 16
+	maxParts  = 1500
+	// More than pauseTime between two looks at the clock is mostly a pause of the process, for which
+	// others wait anyway. Of these, maxPauses do not count against a command that still earns time.
+	// Otherwise it would run twice whenever the machine is busy. More of them may be a slow disk.
+	pauseTime = 2 * time.Millisecond
+	maxPauses = 3
 	// An attempt gets busyFactor times as much while a long command runs, for which the command
 	// would have to wait. That ends when maxBusyQueued commands wait already.
 	busyFactor    = 10
@@ -50,7 +61,9 @@ type attempt struct {
 	active, stopped           bool
 	firstBytes                int // of the entry, before the attempt
 	steps, nextLook, maxSteps int64
-	stopAt                    time.Time
+	parts, width              int // calls of Try that have ended, and how many of them earn time
+	partsAtLook, pauses       int
+	stopAt, looked            time.Time
 	later                     []func()
 }
 
@@ -165,9 +178,19 @@ func (tx *Tx) mustStop() bool {
 			factor = busyFactor
 		}
 		a.stopAt, a.maxSteps = now.Add(time.Duration(factor)*attemptTime), factor*attemptSteps
+		a.looked = now
 	}
-	return now.After(a.stopAt) || a.steps > a.maxSteps
+	if gap := now.Sub(a.looked); gap > pauseTime && a.parts > a.partsAtLook && a.parts < a.width && a.pauses < maxPauses {
+		a.stopAt = a.stopAt.Add(gap)
+		a.pauses++
+	}
+	a.looked, a.partsAtLook = now, a.parts
+	earned := min(a.parts, a.width)
+	return now.After(a.stopAt.Add(time.Duration(earned)*partTime)) || a.steps > a.maxSteps+int64(earned)*partSteps
 }
+
+// NoteWidth tells that the command is a transaction or a script with so many arguments.
+func (tx *Tx) NoteWidth(args int) { tx.attempt.width = min(args, maxParts) }
 
 // lacksHeadroom reports whether the node has too little memory for the command. That aborts a long
 // command. Any other is taken back, and gets its second chance as a long one.

@@ -419,3 +419,49 @@ func TestCommandThatChangesTooMuchIsNotProposed(t *testing.T) {
 		}
 	}
 }
+
+// dawdler lets time pass with each lookup of a key.
+type dawdler struct {
+	*Tx
+	takes func(key string) time.Duration
+}
+
+func (d dawdler) Lookup(key []byte) (command.Meta, bool) {
+	time.Sleep(d.takes(string(key)))
+	return d.Tx.Lookup(key)
+}
+
+func TestWideTransactionRunsOnceUnlessItsCommandsAreSlow(t *testing.T) {
+	const width = 1200
+	var calls []command.Call
+	for i := range width {
+		calls = append(calls, callOf(0, "HINCRBY", fmt.Sprint("h", i), "f", "1"))
+	}
+	each := func(d time.Duration) func(string) time.Duration {
+		return func(key string) time.Duration { return d * time.Duration(strings.Count(key[:1], "h")) }
+	}
+	for name, c := range map[string]struct {
+		takes  func(key string) time.Duration
+		slow   bool
+		within time.Duration
+	}{
+		"quick": {each(partTime), false, width * partTime},
+		"slow":  {each(20 * partTime), true, 2 * attemptTime},
+		"disk":  {each(pauseTime), true, 30 * attemptTime},
+		"paused": {func(key string) time.Duration {
+			return map[string]time.Duration{"h300": time.Second, "h900": time.Second}[key]
+		}, false, 2 * time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p, _ := newLeveled(t)
+			call, began := command.TransactionCall(nil, calls), time.Now()
+			var result AttemptResult
+			mustAll(t, do(p, func(tx *Tx, _ int) {
+				result = tx.Attempt(func() { call.Run(dawdler{tx, c.takes}, nil) })
+			}))
+			if took := time.Since(began); result.Slow != c.slow || took > c.within {
+				t.Errorf("%s: %+v after %v", name, result, took)
+			}
+		})
+	}
+}

@@ -343,6 +343,7 @@ func (tx *Tx) Try(fn func() (keep bool)) {
 		}
 	}
 	tx.err, tx.wrote, tx.floor = outer, wrote, floor
+	tx.attempt.parts++
 	if tx.own != nil && !tx.cleared {
 		tx.overlay.compact(mark, floor)
 	}

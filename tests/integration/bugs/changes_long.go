@@ -4,7 +4,7 @@ package main
 var longChanges = []change{
 	// A slow command stays in the proposer, and all writes wait for it.
 	{"slow-commands-stay-in-the-proposer", "cluster/propose TestShortCommandCannotStopAllWritesForHours", `Slow:false`, edits{
-		{"cluster/propose/long_attempt.go", `return now.After(a.stopAt) || a.steps > a.maxSteps`, `return false`},
+		{"cluster/propose/long_attempt.go", `earned := min(a.parts, a.width)`, `earned := 1 << 30`},
 	}},
 	// Others write a key that the long command has read.
 	{"keys-are-not-frozen", "cluster/propose TestLongCommandLosesNoUpdate", `early is "1"`, edits{
