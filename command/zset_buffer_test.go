@@ -18,7 +18,7 @@ type board struct {
 	*observed
 	*rand.Rand
 	members, records, bytes int
-	reading                 bool // it has no cache, as a node's reads
+	brief                   *tree.Cache // not nil while it reads as a node does
 }
 
 func newBoard(t testing.TB, level, members int) *board {
@@ -43,8 +43,8 @@ func (b *board) Write(key, value []byte, expireAt int64, kind keyspace.Kind) err
 }
 
 func (b *board) NodeCache() *tree.Cache {
-	if b.reading {
-		return nil
+	if b.brief != nil {
+		return b.brief
 	}
 	return b.observed.NodeCache()
 }
@@ -113,7 +113,10 @@ func BenchmarkWriteBuffer(b *testing.B) {
 		} {
 			b.Run(fmt.Sprintf("%s/level=%d", name, level), func(b *testing.B) {
 				b.ReportAllocs()
-				z.records, z.bytes, z.reading = 0, 0, name != "ZADD"
+				z.records, z.bytes, z.brief = 0, 0, nil
+				if name != "ZADD" {
+					z.brief = &tree.Cache{Brief: true}
+				}
 				for b.Loop() {
 					run()
 				}

@@ -53,8 +53,13 @@ func (tx *Tx) NoteGrowth() { tx.grows = true }
 // NodeCache implements command.WholeTx.
 func (tx *Tx) NodeCache() *tree.Cache { return &tx.overlay.nodes }
 
-// NodeCache returns nil, because reads run on many goroutines.
-func (tx *ReadTx) NodeCache() *tree.Cache { return nil }
+// NodeCache returns a cache that keeps no nodes, because reads run on many goroutines.
+func (tx *ReadTx) NodeCache() *tree.Cache {
+	if tx.nodes == nil {
+		tx.nodes = &tree.Cache{Brief: true}
+	}
+	return tx.nodes
+}
 
 // noteNew is called before an absent key gets a value.
 func (tx *Tx) noteNew(key []byte) {

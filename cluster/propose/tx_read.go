@@ -11,6 +11,7 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/note"
 	"github.com/raftcask/raftcask/internal/data/receipt"
+	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
 // ReadTx reads what is applied on this node. It implements command.WholeTx and refuses writes. Its reads
@@ -22,6 +23,7 @@ type ReadTx struct {
 	damaged     bool
 	expiredKeys *[][]byte    // a pointer, because released programs may compare a ReadTx
 	pin         *bitcask.Pin // see HoldMoment
+	nodes       *tree.Cache  // nil until NodeCache is called
 }
 
 // NewReadTx returns a ReadTx. Its time advances whenever it reads a key that expires.

@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"hash/maphash"
 	"slices"
+	"sync"
 )
 
 const (
@@ -23,6 +24,8 @@ const (
 	// command on many trees or nodes does not push out all others.
 	maxLentTrees = 4
 	maxLeftNodes = 16
+	// maxSpareEntries limits the size of a node whose memory is used again.
+	maxSpareEntries = 256
 )
 
 // Cache keeps decoded nodes from one command to the next. It finds a node by its encoded entries,
@@ -32,11 +35,13 @@ const (
 // A node belongs to one Tree or to the Cache, never to both. The zero value is ready for use, and a
 // nil Cache keeps nothing. A Cache and its trees are for one goroutine.
 type Cache struct {
+	// Brief says that the Cache serves only a few reads. It keeps no nodes, and only lets their memory
+	// be used again.
+	Brief bool
+
 	seed  maphash.Seed
 	slots []*node // by the hash of node.encoded; nil until a Tree is opened
 	lent  []*Tree // opened since the last Release
-	// These have lost their slots, and are empty. Decoding uses their memory again.
-	spareLeaves, spareInner []*node
 }
 
 // Open is like the function Open. The Tree may be used until Release.
@@ -44,7 +49,7 @@ func (c *Cache) Open(store Store, slot uint16, head []byte) *Tree {
 	if c == nil || head == nil || len(c.lent) == maxLentTrees {
 		return Open(store, slot, head)
 	}
-	if c.slots == nil {
+	if c.slots == nil && !c.Brief {
 		c.seed, c.slots = maphash.MakeSeed(), make([]*node, leafSlots+innerSlots)
 	}
 	t := open(store, slot, head, c)
@@ -78,52 +83,42 @@ func (c *Cache) keep(n *node, room int) int {
 			}
 		}
 	}
-	switch entries := len(n.items) + len(n.children); {
-	case n.merged:
-		c.recycle(n)
-	case entries >= minCachedEntries && len(n.encoded) <= maxCachedBytes:
-		slot := c.slot(n.level, n.encoded)
-		c.recycle(*slot)
-		*slot = n
+	if c.Brief || n.merged || len(n.items)+len(n.children) < minCachedEntries || len(n.encoded) > maxCachedBytes {
+		recycle(n)
+		return room
 	}
+	slot := c.slot(n.level, n.encoded)
+	recycle(*slot)
+	*slot = n
 	return room
 }
 
-// recycle keeps the memory of a node that leaves the Cache. n may be nil.
-func (c *Cache) recycle(n *node) {
-	if n == nil {
+// spareLeaves and spareInner have empty nodes, whose memory decoding uses again. Allocating it would
+// be half of what a read costs.
+var spareLeaves, spareInner sync.Pool
+
+func spares(level uint8) *sync.Pool {
+	if level == 0 {
+		return &spareLeaves
+	}
+	return &spareInner
+}
+
+// recycle keeps the memory of a node to which nothing refers any more. n may be nil.
+func recycle(n *node) {
+	if n == nil || cap(n.items)+cap(n.children) > maxSpareEntries {
 		return
 	}
-	if spares := c.spares(n.level); len(*spares) < maxLeftNodes {
-		clear(n.items)
-		clear(n.children)
-		*n = node{items: n.items[:0], children: n.children[:0]}
-		*spares = append(*spares, n)
-	}
-}
-
-// takeSpare returns an empty node that has had entries of this level, or nil.
-func (c *Cache) takeSpare(level uint8) *node {
-	if c == nil || len(*c.spares(level)) == 0 {
-		return nil
-	}
-	spares := c.spares(level)
-	last := len(*spares) - 1
-	n := (*spares)[last]
-	*spares = slices.Delete(*spares, last, last+1)
-	return n
-}
-
-func (c *Cache) spares(level uint8) *[]*node {
-	if level == 0 {
-		return &c.spareLeaves
-	}
-	return &c.spareInner
+	clear(n.items)
+	clear(n.children)
+	pool := spares(n.level)
+	*n = node{items: n.items[:0], children: n.children[:0]}
+	pool.Put(n)
 }
 
 // take removes and returns the node with this form and these encoded entries, or returns nil.
 func (c *Cache) take(form uint8, encoded []byte) *node {
-	if c == nil || len(encoded) > maxCachedBytes {
+	if c == nil || c.Brief || len(encoded) > maxCachedBytes {
 		return nil
 	}
 	slot := c.slot(form&^buffered, encoded)

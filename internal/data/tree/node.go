@@ -217,7 +217,7 @@ func decodeChild(record []byte, level uint8, c *child, cache *Cache) (*node, err
 	if record == nil {
 		return nil, fmt.Errorf("%w: node %d is missing", ErrDamaged, c.number)
 	}
-	d := decoder{rest: record, cache: cache, spare: c.added()}
+	d := decoder{rest: record, cache: cache}
 	n := d.entries(d.level())
 	fits := !d.bad && n.level == level-1
 	if fits && len(c.posts) > 0 {
@@ -240,7 +240,6 @@ type decoder struct {
 	rest  []byte
 	bad   bool
 	cache *Cache // may be nil
-	spare int    // a leaf gets room for so many more items
 }
 
 func (d *decoder) fail() { d.rest, d.bad = nil, true }
@@ -295,8 +294,8 @@ func (d *decoder) entries(form uint8) *node {
 		d.fail()
 	}
 	level := form &^ buffered
-	n := d.cache.takeSpare(level)
-	if n == nil {
+	n, spare := spares(level).Get().(*node)
+	if !spare {
 		n = d.newNode(form)
 	}
 	n.level, n.form, n.encoded = level, form, d.rest
@@ -342,7 +341,7 @@ func (d *decoder) newNode(form uint8) *node {
 		}
 	}
 	if level == 0 {
-		return &node{items: make([]Item, 0, entries+d.spare)}
+		return &node{items: make([]Item, 0, entries)}
 	}
 	return &node{children: make([]child, 0, entries)}
 }

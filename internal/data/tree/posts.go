@@ -104,16 +104,6 @@ func (c *child) storedCount() int {
 	return count
 }
 
-// added returns how many of the posts add a key.
-func (c *child) added() (n int) {
-	for d := (decoder{rest: c.posts}); len(d.rest) > 0; {
-		if _, change := d.post(); change > 0 {
-			n++
-		}
-	}
-	return n
-}
-
 // take applies posts to a node that was just decoded. It returns false if they do not fit.
 func (n *node) take(posts []byte) bool {
 	n.encoded, n.merged = nil, true

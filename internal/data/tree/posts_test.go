@@ -122,7 +122,7 @@ func TestTreeWithPostsBehavesLikeASliceAcrossCrashes(t *testing.T) {
 			}
 			if p.IntN(5) == 0 {
 				store.records, p.items = committed, committedItems
-				cache = []*Cache{cache, new(Cache)}[p.IntN(2)]
+				cache = []*Cache{cache, new(Cache), {Brief: true}}[p.IntN(3)]
 			}
 			p.compare(store.open(), 0, len(p.items))
 			store.collect()

@@ -191,7 +191,17 @@ func (t *Tree) visit(n *node, first, end, from, to int, backward bool, yield fun
 		} else {
 			first += n.children[i].count
 		}
-		if next := at + n.children[i].count; at < to && next > from && !t.visit(t.peek(n, i, nil), at, next, from, to, backward, yield) {
+		next := at + n.children[i].count
+		if at >= to || next <= from {
+			continue
+		}
+		kept := n.children[i].node != nil
+		below := t.peek(n, i, nil)
+		more := t.visit(below, at, next, from, to, backward, yield)
+		if !kept {
+			recycle(below)
+		}
+		if !more {
 			return false
 		}
 	}
