@@ -34,10 +34,10 @@ var pipelined = map[string]string{
 	"xreadgroup":      "XREADGROUP GROUP g c STREAMS s >",
 }
 
-// awaited are the commands that wait until other nodes have changed their members, users or
+// awaited are the commands that wait until other nodes have changed their members, level, users or
 // connections, or have confirmed a backup. The next command may depend on that.
 var awaited = strings.Fields(`acl|setuser acl|deluser etcd|auth client|unblock raftcask|remove raftcask|replace raftcask|leave
-	raftcask|transfer raftcask|prefer raftcask|rotate-secret raftcask|backup raftcask|backup-follow`)
+	raftcask|finalize raftcask|transfer raftcask|prefer raftcask|rotate-secret raftcask|backup raftcask|backup-follow`)
 
 // waitsOnPurpose is false for a blocking command whose line in pipelined does not block.
 func waitsOnPurpose(spec *command.Spec) bool {
