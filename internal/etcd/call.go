@@ -42,6 +42,8 @@ type call struct {
 	pinned  int64 // see pin
 	unpin   func()
 
+	takesTurns bool // the method begins again after errNoTurn
+
 	// Only calls that last have these; see contact.add.
 	end      context.CancelCauseFunc
 	troubled wait.Signal
@@ -235,7 +237,12 @@ func (c *call) do(mode dispatch.Mode, r *mvcc.Request) (*mvcc.Result, error) {
 		return nil, err
 	}
 	size := len(reply.Bytes()) + len(result.KVs)*keyValueBytes
-	if !writes && r.PageBytes == 0 && size > pageBytes && !c.conn.owner.Memory.HasRoom(int64(size)) {
+	switch {
+	case c.takesTurns: // or a crowd's first pages would fill the budget, and get those closed that have read most
+		if err := c.grow(0, size); err != nil {
+			return nil, err
+		}
+	case !writes && r.PageBytes == 0 && size > pageBytes && !c.conn.owner.Memory.HasRoom(int64(size)):
 		return nil, errMemory
 	}
 	return result, c.hold(size)

@@ -2,7 +2,6 @@ package etcd
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -18,7 +17,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/raftcask/raftcask/internal/data/mvcc"
@@ -167,83 +165,6 @@ func (j *jsonWire) receive(m proto.Message) (size int, err error) {
 		return 0, rpctypes.ErrGRPCRequestTooLarge
 	}
 	return size, nil
-}
-
-func (j *jsonWire) send(m proto.Message) (err error) {
-	var b bytes.Buffer
-	if j.manyLeave {
-		b.WriteString(`{"result":`)
-	}
-	s, ok := m.(*spliced)
-	if ok {
-		m = s.Message
-	}
-	room := 3 * int64(proto.Size(m)) // Base64 twice, and the names of the fields
-	j.conn.owner.Memory.Take(room)
-	defer j.conn.owner.Memory.Take(-room)
-	switch {
-	case j.conn.owner.Memory.Closed():
-		return errMemory
-	case ok && len(s.chunks) > 0:
-		err = j.writeSpliced(&b, s)
-	default:
-		err = appendJSON(&b, m)
-	}
-	if err != nil {
-		return err
-	}
-	if j.manyLeave {
-		b.WriteString("}\n")
-	}
-	return j.write(b.Bytes())
-}
-
-func appendJSON(b *bytes.Buffer, m proto.Message) error {
-	loose, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(m)
-	if err != nil {
-		return status.Errorf(codes.Internal, "raftcask: encode the answer: %v", err)
-	}
-	return json.Compact(b, loose) // protojson adds spaces at random, and scripts search the text
-}
-
-// writeSpliced writes a message in pieces, and leaves the last one in b. The fields keep their
-// order.
-func (j *jsonWire) writeSpliced(b *bytes.Buffer, s *spliced) (err error) {
-	whole := s.ProtoReflect()
-	field, before, after := whole.Descriptor().Fields().ByNumber(s.field), whole.New(), whole.New()
-	for f, value := range whole.Range {
-		if f.Number() < s.field {
-			before.Set(f, value)
-		} else {
-			after.Set(f, value)
-		}
-	}
-	element, separator := whole.NewField(field).List().NewElement().Message().Interface(), `,"`+string(field.Name())+`":[`
-	if err := appendJSON(b, before.Interface()); err != nil { // it has a header
-		return err
-	}
-	b.Truncate(b.Len() - len("}"))
-	for _, chunk := range s.chunks {
-		eachMessage(chunk.ReadOnlyData(), func(_ protowire.Number, encoded []byte) {
-			if err == nil && b.Len() >= smallBytes {
-				err = j.write(b.Bytes())
-				b.Reset()
-			}
-			if err == nil {
-				b.WriteString(separator)
-				separator, err = ",", errors.Join(proto.Unmarshal(encoded, element), appendJSON(b, element))
-			}
-		})
-	}
-	var rest bytes.Buffer
-	if err = cmp.Or(err, appendJSON(&rest, after.Interface())); err != nil {
-		return err
-	}
-	if b.WriteString("]"); rest.Len() > len("{}") {
-		b.WriteString(",")
-	}
-	b.Write(rest.Bytes()[len("{"):])
-	return nil
 }
 
 func (j *jsonWire) write(b []byte) error {

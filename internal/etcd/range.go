@@ -35,16 +35,13 @@ func (c *call) rangeOf() error {
 	if err := check(&request); err != nil {
 		return err
 	}
+	send := c.sendList
 	if len(request.End) == 0 || !request.Plain() && request.SortBy != mvcc.ByValue && request.Limit > 0 && request.Limit <= mostPicked {
-		result, err := c.do(c.modeOf(r.Serializable), &request)
-		if err != nil {
-			return err
-		}
-		c.release()
-		return c.wire.send(rangeResponse(c.header(result.Revision), result))
+		send = c.sendFew
 	}
+	c.takesTurns = true
 	for {
-		switch err := c.sendList(c.modeOf(r.Serializable), &request); {
+		switch err := send(c.modeOf(r.Serializable), &request); {
 		case errors.Is(err, errNoTurn):
 			c.pin(0)
 			if err := c.awaitTurn(); err != nil {
@@ -54,6 +51,17 @@ func (c *call) rangeOf() error {
 			return err
 		}
 	}
+}
+
+// sendFew sends a range that one command reads.
+func (c *call) sendFew(mode dispatch.Mode, r *mvcc.Request) error {
+	result, err := c.do(mode, r)
+	if err != nil {
+		return err
+	}
+	c.release()
+	c.passTurn()
+	return c.wire.send(rangeResponse(c.header(result.Revision), result))
 }
 
 // listing is the answer to a range while its pages are read.

@@ -72,6 +72,9 @@ const largeValue = 1 << 20
 func (r *reader) Get(key []byte) ([]byte, command.Meta, bool, error) {
 	value, meta, ok, err := r.ReadTx.GetUpTo(key, largeValue)
 	if errors.Is(err, command.ErrTooMuch) {
+		if !r.claim.Queue() { // first, or a crowd would wait for its next turns with a value each
+			return nil, command.Meta{}, false, headroom.ErrShort
+		}
 		r.turn.Take()
 		value, meta, ok, err = r.ReadTx.Get(key)
 	}
@@ -136,6 +139,9 @@ func (r *reader) Count(keys [][]byte) (int, error) {
 
 // Walk implements command.Walker. It ends before it takes values for which the node has no memory.
 func (r *reader) Walk(prefix, from []byte, visit func(key []byte, m command.Meta) command.Step) (revision uint64, values [][]byte, err error) {
+	if !r.claim.Queue() {
+		return 0, nil, headroom.ErrShort
+	}
 	pause := r.claim.Pause
 	r.claim.Pause = nil // commits wait during a walk
 	defer func() { r.claim.Pause = pause }()

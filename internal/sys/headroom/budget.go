@@ -91,20 +91,22 @@ func (b *Budget) AfterRead(bytes int) {
 }
 
 // exchange gives held bytes back, and claims wanted bytes if there is room for them. If pause is
-// not nil, exchange may call it, and then wait for other commands.
+// not nil, exchange may call it, and then wait for other commands. A command that holds bytes keeps
+// them meanwhile, and does not stand in line: all before it would begin, and hold memory too.
 func (b *Budget) exchange(held, wanted int64, pause func()) (granted bool) {
-	b.mu.Lock()
-	b.claimed -= held
-	b.mu.Unlock()
-	b.await(pause, func(patient bool) (done bool) {
-		busy := patient && (b.claimed > 0 || time.Since(b.releasedAt) < drainTime)
+	b.await(pause, held == 0, func(patient bool) (done bool) {
+		others := b.claimed - held
+		busy := patient && (others > 0 || time.Since(b.releasedAt) < drainTime)
 		rest := time.Duration(0)
 		if busy {
 			rest = collectPause
 		}
-		granted = b.hasLocked(b.claimed+wanted, rest)
-		if granted {
-			b.claimed += wanted
+		granted = b.hasLocked(others+wanted, rest)
+		switch {
+		case granted:
+			b.claimed = others + wanted
+		case !busy:
+			b.claimed = others
 		}
 		return granted || !busy
 	})
@@ -114,7 +116,7 @@ func (b *Budget) exchange(held, wanted int64, pause func()) (granted bool) {
 // takeTurn claims so many bytes when there is room for them, or else when no other command has a
 // claim. It returns false if the line was too long.
 func (b *Budget) takeTurn(wanted int64, pause func()) bool {
-	return b.await(pause, func(patient bool) (done bool) {
+	return b.await(pause, true, func(patient bool) (done bool) {
 		done = b.claimed == 0 || !patient || b.hasLocked(b.claimed+wanted, collectPause)
 		if done {
 			b.claimed += wanted
@@ -123,9 +125,9 @@ func (b *Budget) takeTurn(wanted int64, pause func()) bool {
 	})
 }
 
-// await calls try with mu held until that is done: once at once, and then as the next in line. try
-// must be done if it may not be patient. await returns false if the line was too long.
-func (b *Budget) await(pause func(), try func(patient bool) (done bool)) bool {
+// await calls try with mu held until that is done: once at once, and then as the next in line, or
+// beside it. try must be done if it may not be patient. await returns false if the line was too long.
+func (b *Budget) await(pause func(), inLine bool, try func(patient bool) (done bool)) bool {
 	locked := func(patient bool) bool {
 		b.mu.Lock()
 		defer b.mu.Unlock()
@@ -135,13 +137,13 @@ func (b *Budget) await(pause func(), try func(patient bool) (done bool)) bool {
 		return true
 	}
 	pause()
-	tooLong := time.NewTimer(lineTime)
-	defer tooLong.Stop()
-	select {
-	case b.line <- struct{}{}:
-		defer func() { <-b.line }()
-	case <-tooLong.C:
-		return false
+	if inLine {
+		select {
+		case b.line <- struct{}{}:
+			defer func() { <-b.line }()
+		case <-time.After(lineTime):
+			return false
+		}
 	}
 	for end := time.Now().Add(nextTime); !locked(time.Now().Before(end)); {
 		time.Sleep(waitPause)

@@ -121,19 +121,25 @@ func (c *Claim) Take(bytes int) bool {
 	switch {
 	case c.taken > stepBytes:
 		c.ask(int64(bytes))
-	case c.taken > crowdBytes && c.held == 0 && c.Pause != nil && !c.refused && c.Rank != Collector:
-		c.queue()
+	case c.taken > crowdBytes:
+		c.Queue()
 	}
 	return !c.refused
 }
 
-// queue claims the memory of a step, so that a crowd of commands cannot all take theirs at once.
-// One at a time goes on even without that memory.
-func (c *Claim) queue() {
+// Queue claims the memory of a step, so that a crowd of commands cannot all take theirs at once.
+// One at a time goes on even without that memory. A command calls it before it reads what may be
+// large, and may go on if it returns true.
+func (c *Claim) Queue() bool {
+	if c == nil || c.budget == nil || c.held > 0 || c.Pause == nil || c.refused || c.Rank == Collector {
+		return !c.Refused()
+	}
 	c.refused = !c.budget.takeTurn(copies*stepBytes, c.Pause)
 	if !c.refused {
 		c.held = copies * stepBytes
+		c.budget.BeforeRead() // those who had the turn before have left garbage
 	}
+	return !c.refused
 }
 
 // Took is Take for bytes that the command has allocated already. They count only at the next call,
