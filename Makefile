@@ -56,10 +56,10 @@ SYNC_DELAY    ?= 2ms
 DATA          ?= .
 
 .DEFAULT_GOAL := help
-.PHONY: help dev build release deps quick programs compile test test-all test-long test-scenarios test-race test-kubernetes test-software test-console test-sim test-others test-etcd test-kubelets bench-etcd manifests docs lint lint-console bench-compare bench-jobs bench-coordination bench-collections bench-fields bench-containers bench-http bench-distance bench-conditions bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-heal bench-move bench-sizes bench-failover chaos sim bugs crash fuzz image clean
+.PHONY: help dev build release deps quick programs compile test test-all test-long test-scenarios test-race test-kubernetes test-systemd test-software test-console test-sim test-others test-etcd test-kubelets bench-etcd manifests docs lint lint-console bench-compare bench-jobs bench-coordination bench-collections bench-fields bench-containers bench-http bench-distance bench-conditions bench-greedy bench-sdk bench-embedded bench-merge bench-backup bench-heal bench-move bench-sizes bench-failover chaos sim bugs crash fuzz image clean
 
 # Without cgo, as in a release: otherwise every package that imports net would be compiled twice.
-quick programs compile test test-all test-long test-scenarios test-race test-kubernetes test-software test-console test-sim test-others docs lint sim: export CGO_ENABLED = 0
+quick programs compile test test-all test-long test-scenarios test-race test-kubernetes test-systemd test-software test-console test-sim test-others docs lint sim: export CGO_ENABLED = 0
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -111,7 +111,7 @@ test-long: export GORACE = atexit_sleep_ms=0
 test-long: programs
 	@$(MAKE) --no-print-directory test-scenarios test-race
 	@$(MAKE) --no-print-directory -j 3 test-kubernetes test-software test-others
-	@$(MAKE) --no-print-directory -j 2 test-console test-sim
+	@$(MAKE) --no-print-directory -j 3 test-console test-sim test-systemd
 
 test-scenarios: programs
 	go build -buildvcs=false -tags faults -o $(BUILT)/raftcask-faults ./cmd/raftcask
@@ -126,6 +126,10 @@ test-race: programs
 
 test-kubernetes:
 	cd tests/kubernetes && go test -vet=off -count=1 -timeout 20m .
+
+# Its containers have no network interface of Docker's, so it may run beside test-console.
+test-systemd: programs $(NFPM) ## the packages and units under a real systemd, by the manual's commands (needs root and Docker)
+	RAFTCASK_BUILT=$(BUILT) RAFTCASK_NFPM=$(NFPM) $(PLAIN) -parallel 3 ./tests/integration/systemd
 
 test-software: programs
 	cd tests/software && go test -vet=off -count=1 -timeout 20m .

@@ -12,6 +12,13 @@
 # The node's name, different on each machine. The first start stores it in the data directory.
 #id: n1
 
+# The data directory, on any disk. The unit makes it, and gives it to the user raftcask.
+data: /var/lib/raftcask
+
+# The cluster's secret, and the first password of a new cluster.
+secret-file: /etc/raftcask/secret
+password-file: /etc/raftcask/password
+
 # The gossip addresses of all nodes, this one included. A node with an empty data directory waits
 # for them. For three machines, write [10.0.0.1:10379, 10.0.0.2:10379, 10.0.0.3:10379]. As shipped,
 # the node is alone, and "raftcask cluster init" needs --nodes 1.
@@ -28,14 +35,10 @@ join: [127.0.0.1:10379]
 #peer-addr: ":9379"
 #gossip-addr: ":10379"
 
-# TLS for clients, on the Redis and HTTP ports. The secret protects the traffic between nodes. The
-# service has a user of its own, so hand the key over with "systemctl edit raftcask":
-#
-#   [Service]
-#   LoadCredential=tls.key:/etc/raftcask/tls.key
-#
+# TLS for clients, on the Redis and HTTP ports. The secret protects the traffic between nodes.
+# After a renewal, run "systemctl reload raftcask".
 #tls-cert: /etc/raftcask/tls.crt
-#tls-key: /run/credentials/raftcask.service/tls.key
+#tls-key: /etc/raftcask/tls.key
 
 # The largest number of nodes that vote. Further nodes are standbys, which replace lost voters.
 #voters: 5

@@ -20,9 +20,13 @@ contents:
   - {src: raftcask-backup.timer, dst: /usr/lib/systemd/system/raftcask-backup.timer}
   - {src: raftcask-backup-follow.service, dst: /usr/lib/systemd/system/raftcask-backup-follow.service}
   - {src: raftcask-restore.service, dst: /usr/lib/systemd/system/raftcask-restore.service}
+  - {src: raftcask.sysusers, dst: /usr/lib/sysusers.d/raftcask.conf}
   - {type: dir, dst: /etc/raftcask, file_info: {mode: 0755}}
-  - {src: raftcask.yaml, dst: /etc/raftcask/raftcask.yaml, type: config|noreplace}
-  - {src: raftcask-backup.env, dst: /etc/raftcask/backup.env, type: config|noreplace, file_info: {mode: 0600}}
+  - {src: raftcask.yaml, dst: /etc/raftcask/raftcask.yaml, type: config|noreplace, packager: rpm}
+  - {src: raftcask-backup.env, dst: /etc/raftcask/backup.env, type: config|noreplace, file_info: {mode: 0600}, packager: rpm}
+  # dpkg would stop an upgrade with a question whenever one of these changes. So postinstall copies them, where they are missing.
+  - {src: raftcask.yaml, dst: /usr/share/raftcask/raftcask.yaml, packager: deb}
+  - {src: raftcask-backup.env, dst: /usr/share/raftcask/backup.env, packager: deb}
   - {src: raftcask.1.gz, dst: /usr/share/man/man1/raftcask.1.gz}
   - {src: completions/raftcask.bash, dst: /usr/share/bash-completion/completions/raftcask}
   - {src: completions/raftcask.fish, dst: /usr/share/fish/vendor_completions.d/raftcask.fish}
@@ -33,3 +37,4 @@ contents:
 scripts:
   postinstall: postinstall
   preremove: preremove
+  postremove: postremove

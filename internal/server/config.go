@@ -86,6 +86,24 @@ type Config struct {
 	AuditLog string
 	// DroppedLogLines, if not nil, counts the lines that the writer behind Logger has dropped.
 	DroppedLogLines func() uint64
+	// OnStage, if not nil, is told how far each start has come, also one after a healing.
+	OnStage func(Stage)
+}
+
+// Stage is a step of a node's start.
+type Stage string
+
+// The stages of a start. Only the time for Loading grows with the data.
+const (
+	Loading         Stage = "loading the keys"
+	AwaitingHealing Stage = "the data is damaged, and the node waits until it may heal"
+	Listening       Stage = "the ports are open"
+)
+
+func (c *Config) reach(stage Stage) {
+	if c.OnStage != nil {
+		c.OnStage(stage)
+	}
 }
 
 // Address has two addresses of a port: where this node listens, and what it tells others.

@@ -149,6 +149,7 @@ func open(ctx context.Context, cfg Config, last *Server, why restart) (*Server, 
 		if err == nil {
 			s.log.Info("node is up", "version", cfg.Version, "data", cfg.DataDir, "resp", s.advertised.resp, "http", s.advertised.http,
 				"peer", s.advertised.peer, "gossip", s.node.Load().GossipAddr(), "cluster_id", s.node.Load().ClusterID())
+			cfg.reach(Listening)
 			return s, nil
 		}
 		released := s.release(ctx)
@@ -211,5 +212,6 @@ func (s *Server) awaitHealing(ctx context.Context, damage error) (_ datadir.Heal
 	}
 	closers = append(closers, probes.Close)
 	s.serve("HTTP", probes.Serve)
+	s.cfg.reach(AwaitingHealing)
 	return p.Wait(ctx)
 }

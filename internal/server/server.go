@@ -175,6 +175,7 @@ func (s *Server) start(ctx context.Context, healing *datadir.Healing) error {
 	if err := s.listenEtcd(ctx, exec, awaitsRoom); err != nil {
 		return err
 	}
+	s.cfg.reach(Loading)
 	if err := s.openNode(ctx); err != nil {
 		return err
 	}

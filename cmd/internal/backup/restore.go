@@ -179,7 +179,7 @@ func (r restoredNode) WriteText(w io.Writer) error {
 	_, err := fmt.Fprintf(w, "%s holds %s, and is node %s, the only member of the new cluster %s.\n%s\n",
 		r.Dir, cli.Counted(r.Keys, "key"), r.NodeID, r.ClusterID, StartAdvice(r.Recovery))
 	if err == nil && os.Geteuid() == 0 {
-		_, err = fmt.Fprintf(w, "The files belong to root: if the node runs as another user, give them to it first: chown -R USER %s\n", paths.ShellWord(r.Dir))
+		_, err = fmt.Fprintf(w, "The files belong to root: raftcask.service takes them over by itself. For another user of the node, run: chown -R USER %s\n", paths.ShellWord(r.Dir))
 	}
 	return err
 }

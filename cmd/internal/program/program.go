@@ -79,7 +79,7 @@ An OK means that a majority of the nodes has the write on disk.`,
 		backup.New(), backup.NewInspect(), backup.NewRestore(),
 		bench.New(),
 		cask.New(), cask.NewRecover(),
-		serve.NewSecret(), kubernetes.New(),
+		serve.NewSecret(), serve.NewPrepareUnit(), kubernetes.New(),
 		newVersion(),
 	)
 	root.SetVersionTemplate("raftcask {{.Version}}\n")

@@ -14,7 +14,7 @@ func TestPackagedSettingsFoundNoCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	for id, file := range map[string]string{"": string(text), "n1": regexp.MustCompile(`(?m)^#(\w)`).ReplaceAllString(string(text), "$1")} {
-		if o, err := serveFlags(t, nil, nil, file); err != nil || o.BootstrapExpect != 0 || o.ID != id {
+		if o, err := serveFlags(t, []string{"--password-file", ""}, nil, file); err != nil || o.BootstrapExpect != 0 || o.ID != id {
 			t.Errorf("the node %q founds a cluster of %d: %v", o.ID, o.BootstrapExpect, err)
 		}
 	}
