@@ -143,7 +143,11 @@ func (a *Keeper) read(ctx context.Context) (changed bool, err error) {
 func (a *Keeper) readLocked(turned bool) (changed bool, err error) {
 	given := a.given
 	if a.secrets == nil || !input.OnlyOnce(a.from.SecretFile) {
-		if given, err = a.from.secret(); err != nil {
+		inFile, err := a.from.secret()
+		switch {
+		case err == nil:
+			given = inFile
+		case !turned: // a rotation does not need the file
 			return false, err
 		}
 	}

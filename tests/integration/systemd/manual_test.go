@@ -78,6 +78,7 @@ func TestProceduresOfTheManualWorkUnderSystemd(t *testing.T) {
 	all[2].must("systemctl disable --now raftcask")
 	nodes = []*machine{all[0], all[1], all[3]}
 	each(nodes, "install -m 600 /shared/secret /etc/raftcask/")
+	first.must("raftcask cluster rotate-secret") // although the nodes cannot read root's new files yet
 	serve(nodes, "survived")
 
 	t.Log("backups to a bucket")
