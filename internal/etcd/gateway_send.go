@@ -136,4 +136,3 @@ func (j *jsonWire) writeSpliced(b *bytes.Buffer, s *spliced) (err error) {
 	b.Write(rest.Bytes()[len("{"):])
 	return nil
 }
-

@@ -20,12 +20,14 @@ import (
 // So the unit's ReadWritePaths names links below linksDir, and Prepare points them to those
 // directories before each start. systemd follows the links when it makes the node's sandbox.
 
+// The unit's defaults.
 const (
-	// DataDir, SecretFile and PasswordFile are the unit's defaults.
 	DataDir      = "/var/lib/raftcask"
 	SecretFile   = settingsDir + "/secret"
 	PasswordFile = settingsDir + "/password"
+)
 
+const (
 	settingsDir = "/etc/raftcask"
 	linksDir    = "/var/lib/raftcask-units"
 	// privateDir has the data of a unit with DynamicUser, as in release 0.7. DataDir links to it.
