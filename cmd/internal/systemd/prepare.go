@@ -1,6 +1,7 @@
 package systemd
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -66,7 +67,7 @@ func (u *Unit) Prepare(ctx context.Context, p Places, log *slog.Logger) error {
 		return err
 	}
 	if u.Name == Service {
-		if err := leavePrivateDir(log); err != nil {
+		if err := leavePrivateDir(ctx, log); err != nil {
 			return err
 		}
 	}
@@ -101,10 +102,17 @@ func (u *Unit) Prepare(ctx context.Context, p Places, log *slog.Logger) error {
 // awaitDisk has systemd mount the disks of /etc/fstab that dir needs. The boot does not wait for a
 // disk with "nofail", and the node must not take its mount point for an empty disk.
 func awaitDisk(ctx context.Context, dir string) error {
-	needs := fmt.Sprintf("--property=RequiresMountsFor=%q", resolve(dir))
-	out, err := exec.CommandContext(ctx, "systemd-run", "--quiet", "--collect", "--service-type=oneshot", needs, "true").CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("the disk of %s is not mounted: %w: %s", dir, err, out)
+	if err := runAsUnit(ctx, fmt.Sprintf("--property=RequiresMountsFor=%q", resolve(dir)), "true"); err != nil {
+		return fmt.Errorf("the disk of %s is not mounted: %w", dir, err)
+	}
+	return nil
+}
+
+// runAsUnit runs a command as a unit of its own, and waits for its end.
+func runAsUnit(ctx context.Context, args ...string) error {
+	args = append([]string{"--quiet", "--collect", "--service-type=oneshot"}, args...)
+	if out, err := exec.CommandContext(ctx, "systemd-run", args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("%w: %s", err, bytes.TrimSpace(out))
 	}
 	return nil
 }
@@ -133,7 +141,7 @@ func hasNode(dir string) bool {
 // leavePrivateDir puts privateDir in the place of the link to it. Without that link, the operator
 // has moved the data aside, and it must not come back. So the link is kept under another name
 // until the directory has moved, and the next start finishes an interrupted move.
-func leavePrivateDir(log *slog.Logger) error {
+func leavePrivateDir(ctx context.Context, log *slog.Logger) error {
 	const moving = DataDir + ".moving"
 	if resolve(DataDir) == resolve(privateDir) && resolve(DataDir) != DataDir {
 		if err := os.Rename(DataDir, moving); err != nil {
@@ -143,8 +151,12 @@ func leavePrivateDir(log *slog.Logger) error {
 	if _, err := os.Readlink(moving); err != nil {
 		return nil //nolint:nilerr // nothing is to be moved
 	}
-	if err := os.Rename(privateDir, DataDir); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		err = fmt.Errorf("%w: if a disk is mounted there, remove the link %s, and mount the disk on a directory of that name", err, DataDir)
+	if _, err := os.Stat(privateDir); err != nil {
+		return os.Remove(moving)
+	}
+	// For this process, ReadWritePaths may have made the directory a mount point.
+	if err := runAsUnit(ctx, "mv", "-T", privateDir, DataDir); err != nil {
+		err = fmt.Errorf("cannot move %s: if a disk is mounted there, remove the link %s, and mount the disk on a directory of that name (%w)", privateDir, DataDir, err)
 		return errors.Join(err, os.Rename(moving, DataDir))
 	}
 	log.Info("moved the data to an ordinary directory", "from", privateDir, "to", DataDir)
