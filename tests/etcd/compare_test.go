@@ -110,9 +110,9 @@ func (oldEtcd) erase(request, response proto.Message) {
 func eachRange(request, response proto.Message, visit func(*pb.RangeRequest, *pb.RangeResponse)) {
 	switch r := request.(type) {
 	case *pb.RangeRequest:
-		visit(r, response.(*pb.RangeResponse)) //nolint:errcheck // a panic fails the test
+		visit(r, response.(*pb.RangeResponse))
 	case *pb.TxnRequest:
-		txn, ops := response.(*pb.TxnResponse), r.GetFailure() //nolint:errcheck // a panic fails the test
+		txn, ops := response.(*pb.TxnResponse), r.GetFailure()
 		if txn.GetSucceeded() {
 			ops = r.GetSuccess()
 		}
