@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // rule allows or denies a command ("get"), one of its subcommands ("config|get") or a category
@@ -85,6 +86,9 @@ const firstGuardedLevel = 5
 func NeedsLevel(word string) *command.Spec {
 	if !strings.HasPrefix(word, "+") && !strings.HasPrefix(word, "-") {
 		return nil
+	}
+	if what := strings.ToLower(word[1:]); what == "raftcask|finalize" { // it runs at any level
+		return &command.Spec{Name: what, Level: keyspace.LevelFinalizeRules}
 	}
 	name, _, _ := strings.Cut(word[1:], "|")
 	spec, found := command.Find([]byte(name))

@@ -2,6 +2,8 @@ package acl
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -122,5 +124,25 @@ func TestStoredUserBeyondALimitKeepsWorking(t *testing.T) {
 	}
 	if u := set(t, users, Default, "+set").Find(Default); !allows(u, "SET k39999 v") || allows(u, "GET k40000") {
 		t.Error("the user has other keys than before")
+	}
+}
+
+// A release switches a user off if a rule names a command that it does not know.
+func TestRulesAboutNewCommandsWaitForTheirLevel(t *testing.T) {
+	var offers strings.Builder
+	files, _ := filepath.Glob("../../tests/releases/testdata/*/offers.txt")
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		offers.Write(text)
+	}
+	for _, spec := range command.All() {
+		_, ofRedis := lacking()[spec.Name]
+		released := strings.Contains(offers.String(), "\nresp\t"+strings.ToUpper(spec.Name)+"\n")
+		if !ofRedis && !released && NeedsLevel("-"+spec.Name) == nil {
+			t.Errorf("no release knows %s, so NeedsLevel must hold a rule about it back", spec.Name)
+		}
 	}
 }

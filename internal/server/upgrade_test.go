@@ -89,6 +89,23 @@ func TestFirstCommandThatNeedsTheLevelWorks(t *testing.T) {
 	}
 }
 
+// Release 0.7 switches a user off if a rule names a command that it does not know.
+func TestRuleAboutFinalizeLocksNobodyOutAfterARollback(t *testing.T) {
+	withUpgradedRack(t, 3, keyspace.LevelFinalizeRules-1, func(r *rack, _ func(*rackMachine, int)) {
+		const line = "ACL SETUSER ops on nopass +@all -RAFTCASK|FINALIZE"
+		m := r.roles()[1]
+		if got := m.do(line); !strings.Contains(got, "the upgrade can still be rolled back") {
+			r.t.Errorf("while the way back is open: %s", got)
+		}
+		r.work()
+		r.wayBackUntil()
+		m.do("RAFTCASK FINALIZE")
+		if got := m.do(line); got != "+OK" {
+			r.t.Errorf("afterwards: %s", got)
+		}
+	})
+}
+
 func TestRefusedCommandDoesNotCloseTheWayBackLater(t *testing.T) {
 	withUpgradedRack(t, 3, keyspace.LevelPreferredZone, func(r *rack, _ func(*rackMachine, int)) {
 		roles := r.roles()

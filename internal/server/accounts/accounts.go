@@ -385,7 +385,11 @@ func (a *Accounts) checkLevel(ctx context.Context, rules []string) *command.Repl
 		if spec == nil {
 			continue
 		}
-		if err := a.node.NeedLevel(wayback.For(ctx, "a rule for "+spec.Name), spec.Level); err != nil {
+		by := "a rule for " + spec.Name
+		if spec.Name == "raftcask|"+wayback.Finalize { // whoever writes this rule wants to choose the moment
+			by = ""
+		}
+		if err := a.node.NeedLevel(wayback.For(ctx, by), spec.Level); err != nil {
 			return command.LevelTooLow(spec, err.Error())
 		}
 	}
