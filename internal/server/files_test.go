@@ -94,6 +94,31 @@ func TestWrongCertificateFilesCutNoNodeOff(t *testing.T) {
 	})
 }
 
+func TestMistakenAuthorityIsNotTrustedOnceTheOldFileIsBack(t *testing.T) {
+	withFiles(t, true, func(f *filed, _ string) {
+		m := f.roles()[1]
+		f.put(m, ".ca", certtest.Text(f.t, certtest.Authority(f.t).Cert))
+		f.await("the node reads the file", func() bool { return !m.usesOnly(f.ca) })
+		f.put(m, ".ca", certtest.Text(f.t, f.ca.Cert))
+		f.await("the mistake is forgotten", func() bool { return m.usesOnly(f.ca) })
+	})
+}
+
+func TestExpiredCopyOfTheAuthorityCutsNoNodeOff(t *testing.T) {
+	withFiles(t, true, func(f *filed, _ string) {
+		m := f.roles()[1]
+		f.put(m, ".ca", f.ca.Expired(f.t))
+		f.servesFor(5, "after the mistake")
+		for _, other := range f.machines { // only new connections check certificates
+			if other != m {
+				f.kill(other)
+				f.start(other)
+			}
+		}
+		f.awaitWhole()
+	})
+}
+
 func TestAuthorityOfNodesChangesInAnyOrderAndDoesNotComeBack(t *testing.T) {
 	withFiles(t, true, func(f *filed, _ string) {
 		next := certtest.Authority(f.t)

@@ -96,7 +96,7 @@ type Keeper struct {
 
 	// Only one goroutine at a time may call Read or Watch, which use these.
 	members Members
-	files   certs.Fingerprint   // of the files of the PKI, when all of them were last taken
+	files   certs.Fingerprint   // of the files of the PKI, if all of them are in use; otherwise zero
 	signers []*x509.Certificate // the authorities that have signed for this node
 }
 

@@ -69,8 +69,8 @@ func (a *Keeper) renew(ctx context.Context) (changed bool, _ error) {
 		}
 		next, left = a.safePart(ctx, now, next, signer)
 	}
-	if left == nil {
-		a.files = files
+	if a.files = files; left != nil { // what is in use is in no file now, so also the earlier files are a change
+		a.files = certs.Fingerprint{}
 	}
 	same := func(a, b []*x509.Certificate) bool { return slices.EqualFunc(a, b, (*x509.Certificate).Equal) }
 	if same(certs.Chain(next.Pair), certs.Chain(now.Pair)) && same(next.Authorities, now.Authorities) {
@@ -95,7 +95,8 @@ func (a *Keeper) safePart(ctx context.Context, now, wanted certs.Loaded, signer 
 	if len(next.Authorities) < len(wanted.Authorities) {
 		left = errWithdrawn
 	}
-	ending := certs.Without(now.Authorities, next.Authorities)
+	// Another certificate with the same key may have expired, or have another name.
+	ending := slices.DeleteFunc(slices.Clone(now.Authorities), func(c *x509.Certificate) bool { return slices.ContainsFunc(next.Authorities, c.Equal) })
 	renewed := certs.Has([]*x509.Certificate{signer}, certs.Signer(certs.Chain(next.Pair), next.Authorities))
 	if renewed && len(ending) == 0 {
 		return next, left

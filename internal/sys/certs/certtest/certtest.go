@@ -42,6 +42,18 @@ func (p Pair) Issue(t testing.TB, name string, from, until time.Duration, only .
 	})
 }
 
+// Expired returns the text of an earlier certificate of an authority, with the same key.
+func (p Pair) Expired(t testing.TB) string {
+	t.Helper()
+	template := *p.Parsed
+	template.NotAfter = time.Now().Add(-time.Hour)
+	der, err := x509.CreateCertificate(rand.Reader, &template, &template, p.private.Public(), p.private)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
+}
+
 func sign(t testing.TB, by *Pair, template *x509.Certificate) Pair {
 	t.Helper()
 	public, private, err1 := ed25519.GenerateKey(rand.Reader)
