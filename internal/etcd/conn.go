@@ -21,6 +21,7 @@ type conn struct {
 	server   *Server
 	socket   net.Conn
 	accepted time.Time
+	local    bool // the client is on the node's machine
 	// owner runs no command. It has the memory of the connection, which is closed if it takes most.
 	owner    *dispatch.Client
 	loggedIn atomic.Bool
@@ -28,7 +29,6 @@ type conn struct {
 
 	// open sets these.
 	first     []byte // was read to tell the protocols apart
-	local     bool
 	certified bool
 	name      string // the common name of the client's certificate
 
@@ -60,14 +60,21 @@ func withProtocols(c *tls.Config) *tls.Config {
 	return c
 }
 
-// spareConns is how many connections a full port keeps for administrators.
-const spareConns = 8
+const (
+	// spareConns is how many connections a full port keeps for administrators.
+	spareConns = 8
+	// spareGap is the least time between two replacements there. A library connects again at once
+	// after it has lost a connection, and waits only after a refusal. Without a gap, leaked clients
+	// would replace each other, and the administrator, hundreds of times a second.
+	spareGap = 100 * time.Millisecond
+)
 
 // admit returns nil, and closes the socket, if there is no room for it. The oldest connection that
 // has never logged in makes room. Without one, the new connection is a spare one. Programs may log
-// in as administrators too, so it then replaces the oldest spare one if need be.
+// in as administrators too, so it then replaces an old spare one if need be.
 func (s *Server) admit(socket net.Conn) *conn {
 	c := &conn{server: s, socket: rawtcp.Wrap(socket), accepted: time.Now()}
+	c.local = s.cfg.Local(socket.RemoteAddr().String(), socket.LocalAddr().String())
 	c.owner = s.cfg.Dispatcher.NewClient(s.ctx, dispatch.Origin{Addr: socket.RemoteAddr(), Port: port, Disconnect: c.disconnect})
 	s.mu.Lock()
 	var surplus *conn
@@ -104,11 +111,15 @@ func (s *Server) makeRoomLocked(c *conn) (surplus *conn) {
 	if surplus != nil {
 		return surplus
 	}
-	c.spare.Store(true)
-	if s.spare = append(s.spare, c); len(s.spare) > spareConns {
-		return s.spare[0]
+	if len(s.spare) >= spareConns { // clients on the node's own machine go ahead of all others
+		surplus = s.spare[max(slices.IndexFunc(s.spare, func(other *conn) bool { return !other.local }), 0)]
+		if ahead := c.local && !surplus.local; !ahead && c.accepted.Sub(s.spare[len(s.spare)-1].accepted) < spareGap {
+			return c
+		}
 	}
-	return nil
+	c.spare.Store(true)
+	s.spare = append(s.spare, c)
+	return surplus
 }
 
 // isSpare reports whether only administrators may use the connection. It becomes an ordinary one
@@ -142,7 +153,7 @@ const (
 // open passes the connection to the server of its protocol.
 func (c *conn) open() {
 	s := c.server
-	c.Conn, c.local = c.socket, s.cfg.Local(c.socket.RemoteAddr().String(), c.socket.LocalAddr().String())
+	c.Conn = c.socket
 	_ = c.socket.SetDeadline(time.Now().Add(openTime)) // fails only if the socket is closed
 	if s.cfg.TLS != nil {
 		secure := tls.Server(c.socket, s.cfg.TLS)

@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -196,13 +197,17 @@ func TestAdministratorGetsIntoFullPortsOfEtcdAndHTTP(t *testing.T) {
 		}
 		first := h.etcd(m)
 		h.must(put(h.ctx, first))
-		for range 120 {
+		for i := range 120 {
+			if i >= 100 {
+				time.Sleep(100 * time.Millisecond) // the port replaces no spare connection sooner
+			}
 			h.must(put(h.ctx, h.etcd(m)))
 			h.keep(m, ":8379").get("/v1/kv/first")
 		}
 		if _, open := h.http(m, "GET", "/metrics", "", ""); !strings.Contains(open, "\nraftcask_etcd_connections 108\n") {
 			t.Error("the port for etcd's API has not 100 connections and 8 spare ones")
 		}
+		time.Sleep(100 * time.Millisecond)
 		conn := h.etcd(m)
 		login, err := pb.NewAuthClient(conn).Authenticate(h.ctx, &pb.AuthenticateRequest{Name: "app", Password: "secret"})
 		h.must(err)
@@ -253,5 +258,36 @@ func TestMemoryStatsAndDoctorAnswer(t *testing.T) {
 		if got := m.do(`EVAL "return redis.call('swapdb', 0, 1)" 0`); !strings.Contains(got, "SWAPDB is not supported") {
 			t.Errorf("a script gets %s", got)
 		}
+	})
+}
+
+func TestLeakedClientsOfEtcdDoNotReplaceEachOtherWithoutEnd(t *testing.T) {
+	withHolding(t, func(h *holding) {
+		m := h.leader()
+		put := func(conn *grpc.ClientConn) error {
+			_, err := pb.NewKVClient(conn).Put(h.ctx, &pb.PutRequest{Key: []byte("k")}, grpc.WaitForReady(true))
+			return err
+		}
+		for range 100 {
+			h.must(put(h.etcd(m)))
+		}
+		var connects atomic.Int32
+		for range 20 {
+			conn := h.etcd(m)
+			go func() { // as etcd's library does
+				for state := connectivity.Idle; connects.Load() < 500; state = conn.GetState() {
+					if conn.Connect(); state == connectivity.Ready {
+						connects.Add(1)
+					}
+					if !conn.WaitForStateChange(h.ctx, state) {
+						return
+					}
+				}
+			}()
+		}
+		if time.Sleep(10 * time.Second); connects.Load() > 110 {
+			t.Errorf("20 clients have connected %d times in 10 s", connects.Load())
+		}
+		h.must(put(h.etcd(m)))
 	})
 }
