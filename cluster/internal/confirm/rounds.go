@@ -97,7 +97,7 @@ func (r *Rounds) Stop() {
 // confirms that this node leads.
 func (r *Rounds) Confirm(ctx context.Context) error {
 	r.opts.Stats.Reads.Add(1)
-	if r.reads.alone(func() bool { return r.askAlone(ctx) }) {
+	if ctx.Err() == nil && r.reads.alone(func() bool { return r.askAlone(ctx) }) {
 		return nil
 	}
 	_, err := r.reads.Wait(ctx)
