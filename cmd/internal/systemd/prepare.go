@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
@@ -48,15 +49,47 @@ func (u *Unit) CheckPlaces(p Places) error {
 			return fmt.Errorf("%s: %w", path, err)
 		}
 	}
+	if err := u.checkBinds(); err != nil {
+		return err
+	}
 	earlier, err := os.Readlink(u.link("data"))
-	if err != nil && u.Name == Service {
+	if u.Name == Service && (err != nil || isPrivate()) {
 		earlier = DataDir
 	}
-	if earlier != "" && hasNode(earlier) && !hasNode(p.Data) {
-		return fmt.Errorf("the setting data names %s, but the node's data is in %s: stop the node and move the files there, or set data back; "+
-			"to start without them, move them aside", p.Data, earlier)
+	return checkMoved(earlier, p.Data)
+}
+
+// checkBinds refuses a drop-in that mounts the data where only release 0.7 looked for it.
+func (u *Unit) checkBinds() error {
+	if u.properties["DynamicUser"] != "yes" && strings.Contains(u.properties["BindPaths"], ":"+privateDir+":") {
+		return fmt.Errorf("BindPaths of %s mounts the data on %s, where the node no longer looks: remove that line, and name its directory in the setting data", u.Name, privateDir)
 	}
 	return nil
+}
+
+// checkMoved returns an error if dir lacks what the node has written to its earlier directory.
+func checkMoved(earlier, dir string) error {
+	if earlier == "" || earlier == dir || !hasNode(earlier) {
+		return nil
+	}
+	if !hasNode(dir) || lastWrite(earlier) > lastWrite(dir) {
+		return fmt.Errorf("the setting data names %s, but the node's latest data is in %s: stop the node and move the files there, or set data back; "+
+			"to start without them, move them aside", dir, earlier)
+	}
+	return nil
+}
+
+// lastWrite returns when a node's data last changed, in whole seconds, because tar keeps no more.
+func lastWrite(dir string) (last int64) {
+	_ = fs.WalkDir(os.DirFS(datadir.Group(dir)), ".", func(_ string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.Type().IsRegular() {
+			if info, err := entry.Info(); err == nil {
+				last = max(last, info.ModTime().Unix())
+			}
+		}
+		return nil // the node reports a file that cannot be read
+	})
+	return last
 }
 
 // Prepare makes the data directory, gives it to the unit's user, and lets the unit write to all
@@ -67,14 +100,12 @@ func (u *Unit) Prepare(ctx context.Context, p Places, log *slog.Logger) error {
 		return err
 	}
 	if u.Name == Service {
-		if err := leavePrivateDir(ctx, log); err != nil {
+		if err := u.leavePrivateDir(ctx, log); err != nil {
 			return err
 		}
 	}
-	if !hasNode(p.Data) {
-		if err := awaitDisk(ctx, p.Data); err != nil {
-			return err
-		}
+	if err := awaitDisk(ctx, p.Data); err != nil {
+		return err
 	}
 	if err := u.CheckPlaces(p); err != nil {
 		return err
@@ -100,7 +131,8 @@ func (u *Unit) Prepare(ctx context.Context, p Places, log *slog.Logger) error {
 }
 
 // awaitDisk has systemd mount the disks of /etc/fstab that dir needs. The boot does not wait for a
-// disk with "nofail", and the node must not take its mount point for an empty disk.
+// disk with "nofail", and the node must not take its mount point for the disk: that is empty, or
+// has the files from before they were copied to the disk.
 func awaitDisk(ctx context.Context, dir string) error {
 	if err := runAsUnit(ctx, fmt.Sprintf("--property=RequiresMountsFor=%q", resolve(dir)), "true"); err != nil {
 		return fmt.Errorf("the disk of %s is not mounted: %w", dir, err)
@@ -138,18 +170,25 @@ func hasNode(dir string) bool {
 	return err == nil
 }
 
+// isPrivate reports whether DataDir is a link to privateDir.
+func isPrivate() bool { return resolve(DataDir) == resolve(privateDir) && resolve(DataDir) != DataDir }
+
 // leavePrivateDir puts privateDir in the place of the link to it. Without that link, the operator
 // has moved the data aside, and it must not come back. So the link is kept under another name
 // until the directory has moved, and the next start finishes an interrupted move.
-func leavePrivateDir(ctx context.Context, log *slog.Logger) error {
+func (u *Unit) leavePrivateDir(ctx context.Context, log *slog.Logger) error {
 	const moving = DataDir + ".moving"
-	if resolve(DataDir) == resolve(privateDir) && resolve(DataDir) != DataDir {
+	if isPrivate() {
+		if err := point(u.link("data"), "."); err != nil { // release 0.7 has run since, in DataDir
+			return err
+		}
 		if err := os.Rename(DataDir, moving); err != nil {
 			return err
 		}
 	}
 	if _, err := os.Readlink(moving); err != nil {
-		return nil //nolint:nilerr // nothing is to be moved
+		_ = syscall.Rmdir(privateDir) // if it is empty, it would only stop a downgrade
+		return nil                    //nolint:nilerr // nothing is to be moved
 	}
 	if _, err := os.Stat(privateDir); err != nil {
 		return os.Remove(moving)
@@ -198,13 +237,13 @@ func give(dir string, account *syscall.Credential) (err error) {
 	})
 }
 
-// Share lets the unit's group read a file of root in settingsDir. It leaves other files alone.
+// Share lets the unit's group read a file in settingsDir. It leaves other files alone.
 func (u *Unit) Share(path string, log *slog.Logger) error {
 	account, err := u.account()
 	if err != nil {
 		return err
 	}
-	for name, mode := range unshared(path) {
+	for name, mode := range unshared(path, account) {
 		if err := errors.Join(os.Chown(name, -1, int(account.Gid)), os.Chmod(name, mode)); err != nil {
 			return fmt.Errorf("let the node read %s: %w", path, err)
 		}
@@ -213,9 +252,10 @@ func (u *Unit) Share(path string, log *slog.Logger) error {
 	return nil
 }
 
-// unshared returns the file at path and its directories in settingsDir, as far as only root can
-// read them, with the modes that let a group read them too.
-func unshared(path string) map[string]fs.FileMode {
+// unshared returns the file at path and its directories in settingsDir, as far as only their owner
+// can read them, with the modes that let a group read them too. The owner of a file that was copied
+// from another machine is often not root.
+func unshared(path string, account *syscall.Credential) map[string]fs.FileMode {
 	modes := map[string]fs.FileMode{}
 	for name := resolve(path); within(name, resolve(settingsDir)); name = filepath.Dir(name) {
 		info, err := os.Stat(name)
@@ -223,7 +263,7 @@ func unshared(path string) map[string]fs.FileMode {
 			return nil
 		}
 		mode, is := info.Mode().Perm(), owner(info)
-		if is.Uid != 0 || mode&0o005 != 0 || is.Gid != 0 && mode&0o040 != 0 {
+		if is.Uid == account.Uid || mode&0o005 != 0 || is.Gid != 0 && mode&0o040 != 0 {
 			continue
 		}
 		modes[name] = mode&0o700 | 0o040

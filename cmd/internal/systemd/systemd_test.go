@@ -2,6 +2,7 @@ package systemd
 
 import (
 	"bytes"
+	"errors"
 	"log/slog"
 	"maps"
 	"os"
@@ -9,6 +10,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/cluster/datadir"
 )
 
 func TestUnitIsReadWithItsDropIns(t *testing.T) {
@@ -44,5 +48,34 @@ func TestOnlyTheLevelOfALineSetsItsPriority(t *testing.T) {
 	}
 	if want := "<6><4><3><6><4><3>"; got != want {
 		t.Errorf("the priorities are %s, want %s", got, want)
+	}
+}
+
+func TestChangedDataDoesNotServeAnOldCopy(t *testing.T) {
+	node := func(written time.Time) string {
+		dir := t.TempDir()
+		file := filepath.Join(datadir.Group(dir), "cask", "segment")
+		err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, nil, 0o600), os.Chtimes(file, written, written),
+			os.WriteFile(filepath.Join(dir, datadir.IdentityFile), nil, 0o600))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return dir
+	}
+	last := time.Unix(1e9, 5e8)
+	earlier := node(last)
+	for name, c := range map[string]struct {
+		dir    string
+		starts bool
+	}{
+		"the same directory":     {earlier, true},
+		"a copy by tar":          {node(last.Truncate(time.Second)), true},
+		"a later copy":           {node(last.Add(time.Hour)), true},
+		"a copy that lacks some": {node(last.Add(-time.Second)), false},
+		"an empty directory":     {t.TempDir(), false},
+	} {
+		if err := checkMoved(earlier, c.dir); (err == nil) != c.starts {
+			t.Errorf("%s: the error is %v", name, err)
+		}
 	}
 }

@@ -129,7 +129,7 @@ func (u *Unit) CheckReadable(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	if len(unshared(path)) > 0 {
+	if len(unshared(path, account)) > 0 {
 		return nil
 	}
 	test := exec.CommandContext(ctx, "test", "-r", path)

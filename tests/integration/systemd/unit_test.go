@@ -31,7 +31,7 @@ printf '[Service]\nLoadCredential=tls.key:/etc/raftcask/tls.key\n' > /etc/system
 	m.env = append(m.env, "export RAFTCASK_TLS_CA=/etc/raftcask/tls.crt")
 	before := m.must("cat " + settings)
 
-	m.must("dpkg -i /packages/new.deb")
+	m.must("chown 1000:1000 /etc/raftcask/secret; dpkg -i /packages/new.deb") // as after scp and mv
 	m.restartsWith("good")
 	m.prints("stat -c '%F %U' /var/lib/raftcask; ls /var/lib/private", "directory raftcask")
 	m.must("raftcask set state upgraded")
@@ -45,6 +45,10 @@ printf '[Service]\nLoadCredential=tls.key:/etc/raftcask/tls.key\n' > /etc/system
 	m.set("data: /var/ignored")
 	m.refuses("data is in /var/lib/raftcask")
 	m.must("sed -i /^data:/d " + settings)
+	m.must(`cd /etc/systemd/system/raftcask.service.d; mkdir /var/disk
+printf '[Service]\nBindPaths=/var/disk:/var/lib/private/raftcask\n' > disk.conf; systemctl daemon-reload`)
+	m.refuses("no longer looks")
+	m.must("rm /etc/systemd/system/raftcask.service.d/disk.conf; systemctl daemon-reload")
 	m.restartsWith("upgraded")
 
 	t.Log("data that was moved aside under 0.7 does not come back")
@@ -76,8 +80,9 @@ func TestUnitRunsWhatTheSettingsSayOrFails(t *testing.T) {
 	m.restartFails("is in use")
 	m.must("cp /root/good.yaml " + settings)
 
-	t.Log("a disk of its own, which the boot has not mounted")
+	t.Log("a disk of its own, which the boot has not mounted, over an old copy")
 	m.must(`mkdir /var/device /disk; mv /var/lib/raftcask /var/device/data; chown -R root: /var/device
+mkdir /disk/data; cp /var/device/data/identity.json /disk/data
 echo '/var/device /disk none bind,noauto 0 0' > /etc/fstab; systemctl daemon-reload`)
 	m.set("data: /disk/data\ninsecure: true\nplain-addr: unix:///run/raftcask/redis.sock")
 	m.restartsWith("good")
