@@ -95,6 +95,14 @@ func TestLowerReplicasRemoveTheMembersFirst(t *testing.T) {
 	wantRefusal(t, running(5, namespace{"StatefulSet/raftcask": ""}), "", "may be voters")
 }
 
+func TestLastNodeDoesNotRestartWhenTheOthersGo(t *testing.T) {
+	three := installIn(t, running(3, nil), "raftcask", "").nodes
+	one := installIn(t, running(3, namespace{"StatefulSet/raftcask": asYAML(t, three)}), "raftcask", "replicas: 1").nodes
+	if got, want := asYAML(t, one.Spec.Template), asYAML(t, three.Spec.Template); got != want {
+		t.Errorf("got:\n%s\nwant:\n%s", got, want)
+	}
+}
+
 func TestNoUpgradeFoundsASecondCluster(t *testing.T) {
 	const down = "spec: {replicas: 3}"
 	for name, c := range map[string]struct {

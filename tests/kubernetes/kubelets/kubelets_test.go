@@ -49,7 +49,8 @@ func testLife(t *testing.T) {
 	r.step(t, "helm rollback to 5", planned, func(t *testing.T) { scale(t, r.helm("rollback", "2 --wait"), 5) })
 	r.step(t, "helm rollback to 3", planned, func(t *testing.T) { scale(t, r.helm("rollback", "3 --wait"), 3) })
 	r.step(t, "from 3 to 1", planned, func(t *testing.T) { scale(t, r.upgrade("--set replicas=1"), 1) })
-	r.step(t, "from 1 to 3", unplanned, func(t *testing.T) { scale(t, r.upgrade("--set replicas=3"), 3) }) // the only node restarts
+	r.step(t, "from 1 to 3", planned, func(t *testing.T) { scale(t, r.upgrade("--set replicas=3"), 3) })
+	r.step(t, "a rolling restart", planned, func(t *testing.T) { scale(t, r.upgrade("--set antiAffinity=required"), 3) })
 	r.step(t, "a deleted claim", planned, r.deleteClaim)
 	r.step(t, "a late volume", planned, r.delayVolume)
 	r.step(t, "a drain", planned, r.drain)
@@ -123,6 +124,7 @@ func (r *release) silenceMachine(t *testing.T) {
 }
 
 func testUpgradeFrom07(t *testing.T) {
+	t.Parallel()
 	r := newRelease(t, "upgrade")
 	runs := func(t *testing.T, version string) {
 		sh(t, "%s", r.kubectl("rollout status statefulset raftcask --timeout=5m"))
@@ -150,6 +152,7 @@ func testUpgradeFrom07(t *testing.T) {
 
 // testBucket loses a whole namespace, and restores it into another one from a continuous backup.
 func testBucket(t *testing.T) {
+	t.Parallel()
 	const s3, values = "10.0.0.254:9000", "--set backup.bucket=s3://backups/prod,backup.secretName=bucket,backup.encryptTo={%s},backup.continuous=%t"
 	dir := t.TempDir()
 	must(t, os.MkdirAll(dir+"/s3/backups", 0o700))
@@ -171,6 +174,13 @@ func testBucket(t *testing.T) {
 		first.awaitVoters(t, 3)
 		first.connect(t, nil)
 		awaitOutput(t, first.kubectl("logs deployment/raftcask-backup"), "backed up")
+	})
+	first.step(t, "a restore in place, after which the backup goes on", planned, func(t *testing.T) {
+		first.stop()
+		sh(t, "%s", first.upgrade("--set restore.name=first,restore.identitySecretName=key"))
+		cluster := first.awaitVoters(t, 3).ClusterID
+		first.connect(t, first.keys())
+		awaitOutput(t, first.kubectl("logs deployment/raftcask-backup"), "backed up cluster "+cluster)
 	})
 	second.step(t, "a restore into another namespace has every write", planned, func(t *testing.T) {
 		first.stop()

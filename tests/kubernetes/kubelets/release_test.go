@@ -99,8 +99,9 @@ func (r *release) step(t *testing.T, name string, isPlanned bool, do func(t *tes
 }
 
 type members struct {
-	Leader  string
-	Members []struct {
+	ClusterID string `json:"cluster_id"`
+	Leader    string
+	Members   []struct {
 		ID, Vote, Version string
 		Ready             bool
 	}

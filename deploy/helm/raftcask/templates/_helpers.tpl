@@ -19,10 +19,10 @@ app.kubernetes.io/component: node
 {{ include "raftcask.name" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
-{{/* The addresses of the first three pods, for (list $ port). They stay when the cluster grows, so no pod restarts for that. */}}
+{{/* The addresses of the first three pods, for (list $ port) or (list $ port pods). They stay when the cluster grows, so no pod restarts for that. */}}
 {{- define "raftcask.firstPods" -}}
-{{- $root := first . }}{{ $port := last . }}
-{{- range $i := until (int (min 3 $root.Values.replicas)) }}
+{{- $root := first . }}{{ $port := index . 1 }}
+{{- range $i := until (int (min 3 (slice . 2 | first | default $root.Values.replicas))) }}
 {{- if $i }},{{ end }}{{ include "raftcask.name" $root }}-{{ $i }}.{{ include "raftcask.domain" $root }}:{{ $port }}
 {{- end }}
 {{- end }}

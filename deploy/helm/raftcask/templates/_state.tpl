@@ -2,6 +2,7 @@
 What the chart finds in Kubernetes, as YAML. "helm template" finds nothing, and live is false then.
 
   pods       the replicas of the StatefulSet; 0 if there is none
+  seeds      how many pods --join names. It never falls in a cluster, because the pods that stay would restart
   claims     the ordinals of the nodes' claims
   surplus    a pod or a claim is beyond the value replicas
   restores   this installation or upgrade restores a backup
@@ -29,9 +30,15 @@ What the chart finds in Kubernetes, as YAML. "helm template" finds nothing, and 
     {{- $founded = or $founded (and (hasPrefix (printf "%s-init-" $name) .metadata.name) (dig "status" "succeeded" 0 .)) }}
   {{- end }}
 {{- end }}
+{{- $seeds := .Values.replicas }}
+{{- if $founded }}
+  {{- $args := dig "spec" "template" "spec" "containers" list $set | toJson }}
+  {{- $seeds = max $seeds (len (regexFindAll `-[0-2]\.[^,"]+:10379,` $args -1)) }}
+{{- end }}
 {{- $newSecret := and $all .Release.IsInstall (not .Values.secretName) (not (lookup "v1" "Secret" $namespace $name)) }}
 live: {{ not (empty $all) }}
 pods: {{ $pods }}
+seeds: {{ int $seeds }}
 claims: {{ toJson $claims }}
 surplus: {{ $surplus }}
 restores: {{ not (empty $restores) }}

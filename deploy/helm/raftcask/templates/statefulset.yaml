@@ -99,7 +99,7 @@ spec:
             - --id=$(POD_NAME)
             - --data=/data/raftcask
             - --secret-file=/etc/raftcask/secret
-            - --join={{ include "raftcask.firstPods" (list . 10379) }},{{ $domain }}:10379
+            - --join={{ include "raftcask.firstPods" (list . 10379 $state.seeds) }},{{ $domain }}:10379
             # Clients get names, which a certificate can list. Nodes get addresses, which no DNS cache delays.
             - --resp-advertise=$(POD_NAME).{{ $domain }}:7379
             - --http-advertise=$(POD_NAME).{{ $domain }}:8379
