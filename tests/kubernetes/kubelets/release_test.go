@@ -76,9 +76,12 @@ const (
 	unplanned = false // commands may fail in any way
 )
 
-// step runs a subtest, after which no acknowledged write may be lost. A failure ends the test.
+// step runs a subtest, after which no acknowledged write may be lost. If the step cannot be
+// finished, the test ends.
 func (r *release) step(t *testing.T, name string, isPlanned bool, do func(t *testing.T)) {
-	passed := t.Run(name, func(t *testing.T) {
+	stuck := false
+	t.Run(name, func(t *testing.T) {
+		stuck = true
 		defer func() {
 			if t.Failed() {
 				out, err := try(r.kubectl("get pods,pvc,jobs -o wide;") + r.kubectl("get events | tail -30;") +
@@ -92,8 +95,9 @@ func (r *release) step(t *testing.T, name string, isPlanned bool, do func(t *tes
 				t.Errorf("a client got: %s", kind)
 			}
 		}
+		stuck = false
 	})
-	if !passed {
+	if stuck {
 		t.FailNow()
 	}
 }
@@ -117,7 +121,7 @@ func (r *release) awaitVoters(t *testing.T, n int) (m members) {
 	}
 	eventually(t, func() error {
 		out, err := try(r.kubectl("get pods -l app.kubernetes.io/component=node --no-headers"))
-		if err != nil || strings.Count(out, "\n") != n-1 || strings.Count(out, "1/1     Running") != n {
+		if err != nil || strings.Count(out, "\n") != n-1 || strings.Count(out, " 1/1 ") != n || strings.Count(out, " Running ") != n {
 			return fmt.Errorf("the pods are: %s %w", out, err)
 		}
 		if out, err = try(r.raftcask(0, "cluster members --output json")); err != nil {
