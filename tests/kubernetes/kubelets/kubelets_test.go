@@ -14,13 +14,29 @@ func TestChart(t *testing.T) {
 	began := time.Now()
 	sh(t, "testdata/up")
 	t.Logf("Kubernetes %s is up after %v", sh(t, "kubelet --version | cut -d' ' -f2"), time.Since(began).Round(time.Second))
-	t.Run("life", testLife)
+	t.Run("failures", testFailures)
+	t.Run("values", testValues)
 	t.Run("from 0.7", testUpgradeFrom07)
 	t.Run("bucket", testBucket)
 }
 
-func testLife(t *testing.T) {
-	r := newRelease(t, "life")
+// testFailures disturbs the machines, so no other test runs beside it.
+func testFailures(t *testing.T) {
+	r := newRelease(t, "failures")
+	r.step(t, "the installation", planned, func(t *testing.T) {
+		r.install(t, chart, "new", "--set antiAffinity=required")
+		r.awaitVoters(t, 3)
+		r.connect(t, nil)
+	})
+	r.step(t, "a deleted claim", planned, r.deleteClaim)
+	r.step(t, "a late volume", planned, r.delayVolume)
+	r.step(t, "a drain", planned, r.drain)
+	r.step(t, "a silent machine", unplanned, r.silenceMachine)
+}
+
+func testValues(t *testing.T) {
+	t.Parallel()
+	r := newRelease(t, "values")
 	var secret string
 	r.step(t, "the installation makes its Secret", planned, func(t *testing.T) {
 		sh(t, `echo '{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "copies"},
@@ -50,11 +66,6 @@ func testLife(t *testing.T) {
 	r.step(t, "helm rollback to 3", planned, func(t *testing.T) { scale(t, r.helm("rollback", "3 --wait"), 3) })
 	r.step(t, "from 3 to 1", planned, func(t *testing.T) { scale(t, r.upgrade("--set replicas=1"), 1) })
 	r.step(t, "from 1 to 3", planned, func(t *testing.T) { scale(t, r.upgrade("--set replicas=3"), 3) })
-	r.step(t, "a rolling restart", planned, func(t *testing.T) { scale(t, r.upgrade("--set antiAffinity=required"), 3) })
-	r.step(t, "a deleted claim", planned, r.deleteClaim)
-	r.step(t, "a late volume", planned, r.delayVolume)
-	r.step(t, "a drain", planned, r.drain)
-	r.step(t, "a silent machine", unplanned, r.silenceMachine)
 
 	var saved []string
 	r.step(t, "a restore that fails stops nothing", planned, func(t *testing.T) {

@@ -40,10 +40,10 @@ func (r *release) raftcask(pod int, args string) string {
 	return r.kubectl(fmt.Sprintf("exec raftcask-%d -- /raftcask %s", pod, args))
 }
 
-// install lets five pods share three machines.
+// install lets the pods of several releases share three machines.
 func (r *release) install(t *testing.T, chart, tag, values string) {
 	t.Helper()
-	sh(t, "%s --wait --set antiAffinity=preferred,image.repository=%s.test/raftcask --set-string image.tag=%s %s",
+	sh(t, "%s --wait --set antiAffinity=preferred,resources.requests.cpu=300m,image.repository=%s.test/raftcask --set-string image.tag=%s %s",
 		r.helm("install", chart), os.Getenv("NAME"), tag, values)
 }
 

@@ -7,7 +7,7 @@ revision, which could not know what came after it.
 {{- $replicas := int .Values.replicas }}
 {{- $state := include "raftcask.state" . | fromYaml }}
 {{- if and .Release.IsInstall $state.surplus (not $state.restores) }}
-{{- fail (printf "there are claims data-%s-* for more than %d nodes, which may be voters: install with a node for each claim, and lower replicas afterwards" $name $replicas) }}
+{{- fail (printf "there are claims data-%s-* for more than %d nodes, which may be voters: install with a node for each claim, and lower replicas afterwards; or delete the claims, if they never had data" $name $replicas) }}
 {{- end }}
 {{- $shrinks := and $state.surplus $state.founded (not $state.restores) }}
 {{- if include "raftcask.rbac" . }}
