@@ -192,17 +192,38 @@ func (s *stream) removeAcknowledged(n int64, o *xaddOptions) (removed int64) {
 		spendSteps(s.tx, 1+len(groups))
 		run := min(n, end-kept) - removed
 		first := s.idAt(kept)
-		for _, g := range groups {
-			if p, found := firstItem(g.allPending(first, maxStreamID)); found {
+		for i := 0; i < len(groups) && run > 0; i++ {
+			if p, found := firstItem(groups[i].allPending(first, maxStreamID)); found && p.id == first {
+				kept, run = groups[i].passPending(kept, end-removed), 0
+			} else if found {
 				run = min(run, s.entriesBefore(p.id)-kept)
 			}
 		}
 		if run == 0 {
-			kept++
 			continue
 		}
 		s.removeRun(kept, run)
 		removed += run
 	}
 	return removed
+}
+
+// passPending returns the place of the first entry, from one place on and before end, that is not
+// pending in g, or else end. The oldest entry has the place 0.
+func (g *group) passPending(from, end int64) int64 {
+	id := g.stream.idAt(from)
+	for p := range g.allPending(id, maxStreamID) {
+		spendSteps(g.stream.tx, 1)
+		if p.id.less(id) { // its entry is deleted
+			continue
+		}
+		if p.id != id {
+			break
+		}
+		if from++; from == end {
+			break
+		}
+		id = g.stream.idAt(from)
+	}
+	return from
 }

@@ -250,3 +250,57 @@ func TestLongStreamCostsLittleAndDrainsOnAFullDisk(t *testing.T) {
 		}
 	}
 }
+
+// Entries 1 to 400 are pending in two groups in runs of any length, and some of them are deleted.
+func TestAcknowledgedTrimmingAgreesWithAModel(t *testing.T) {
+	const entries = 400
+	for seed := range uint64(20) {
+		s, r := newLevelOne(t), rand.New(rand.NewPCG(seed, 1))
+		for id := 1; id <= entries; id++ {
+			s.do("XADD", "s", id, "f", "v")
+		}
+		needed := map[int]bool{}
+		for _, group := range []string{"g", "h"} {
+			s.do("XGROUP", "CREATE", "s", group, 0)
+			s.do("XREADGROUP", "GROUP", group, "c", "STREAMS", "s", ">")
+			for id, done := 1, false; id <= entries; id++ {
+				if done = done != (r.IntN(8) == 0); done {
+					s.do("XACK", "s", group, id)
+				} else {
+					needed[id] = true
+				}
+			}
+		}
+		var want, got []int
+		for id, below := 1, entries+1-r.IntN(2)*r.IntN(entries); id <= entries+1; id++ {
+			switch {
+			case id > entries:
+				s.do("XTRIM", "s", "MINID", below, "ACKED")
+			case r.IntN(6) == 0:
+				s.do("XDEL", "s", id)
+			case needed[id] || id >= below:
+				want = append(want, id)
+			}
+		}
+		for _, entry := range s.do("XRANGE", "s", "-", "+").Elems() {
+			got = append(got, firstPart(entry.Elems()[0]))
+		}
+		if !slices.Equal(got, want) {
+			t.Fatalf("seed %d: the stream keeps %v, want %v", seed, got, want)
+		}
+	}
+}
+
+// Each search in the tree allocates, so allocations stand for time.
+func TestStuckConsumerCostsProducersNoSearchForEachJob(t *testing.T) {
+	const stuck = 3000
+	s := newLevelOne(t)
+	for id := range stuck {
+		s.do("XADD", "s", 1+id, "f", "v")
+	}
+	s.do("XGROUP", "CREATE", "s", "g", 0)
+	s.do("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")
+	if n := testing.AllocsPerRun(5, func() { s.do("XADD", "s", "ACKED", "MAXLEN", 100, "*", "f", "v") }); n > stuck/2 {
+		t.Errorf("XADD allocates %.0f times behind %d pending entries", n, stuck)
+	}
+}
