@@ -179,6 +179,10 @@ func isPrivate() bool { return resolve(DataDir) == resolve(privateDir) && resolv
 func (u *Unit) leavePrivateDir(ctx context.Context, log *slog.Logger) error {
 	const moving = DataDir + ".moving"
 	if isPrivate() {
+		if !sameDisk(filepath.Dir(privateDir), filepath.Dir(DataDir)) {
+			return fmt.Errorf("%s is on another disk than %s: mount that disk outside %s, set data to the directory there, and remove the link %s",
+				privateDir, filepath.Dir(DataDir), filepath.Dir(privateDir), DataDir)
+		}
 		if err := point(u.link("data"), "."); err != nil { // release 0.7 has run since, in DataDir
 			return err
 		}
@@ -200,6 +204,12 @@ func (u *Unit) leavePrivateDir(ctx context.Context, log *slog.Logger) error {
 	}
 	log.Info("moved the data to an ordinary directory", "from", privateDir, "to", DataDir)
 	return os.Remove(moving)
+}
+
+func sameDisk(a, b string) bool {
+	first, err1 := os.Stat(a)
+	second, err2 := os.Stat(b)
+	return err1 != nil || err2 != nil || owner(first).Dev == owner(second).Dev // after an error, the move says more
 }
 
 // give makes account the owner of a data directory and of a node's files in it, as is needed after
