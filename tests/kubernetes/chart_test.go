@@ -64,7 +64,10 @@ func (n namespace) lookup(_, kind, _, name string) (map[string]any, error) {
 			if err != nil {
 				return nil, err
 			}
-			item["metadata"] = map[string]any{"name": name}
+			metadata := map[string]any{"name": name}
+			given, _ := item["metadata"].(map[string]any)
+			maps.Copy(metadata, given)
+			item["metadata"] = metadata
 			items = append(items, item)
 		}
 	}

@@ -169,3 +169,29 @@ func TestValuesOfRelease07GiveTheSameObjectsAsTheDefaults(t *testing.T) {
 		t.Errorf("got:\n%s\nwant:\n%s", got, want)
 	}
 }
+
+func TestRepeatedCommandsWithARestoreLoseNoCluster(t *testing.T) {
+	const values = "{backup: {bucket: 's3://b/p'}, restore: {name: first}}"
+	const claim, secret = "{kind: PersistentVolumeClaim}", "{kind: Secret, metadata: {annotations: {helm.sh/hook: pre-install}}}"
+	afterFailure := namespace{"Secret/raftcask": secret, "PersistentVolumeClaim/data-raftcask-0": claim}
+	files, err := renderIn(afterFailure, "raftcask", values)
+	must(t, err)
+	if !strings.Contains(files["statefulset.yaml"], "RAFTCASK_RESET_DEFAULT_USER") {
+		t.Error("after a second try, the jobs cannot log in with the Secret of the first")
+	}
+	afterFailure["ConfigMap/raftcask-restored-first"] = "{kind: ConfigMap}"
+	files, err = renderIn(afterFailure, "raftcask", values)
+	must(t, err)
+	if strings.Contains(files["init.yaml"], "kind: Job") {
+		t.Error("a second try founds an empty cluster")
+	}
+
+	restored := running(3, namespace{"StatefulSet/raftcask": "{spec: {replicas: 3}, metadata: {annotations: {raftcask/restored: first}}}"})
+	if steps := installIn(t, restored, "raftcask", values).steps("pre-upgrade"); steps != "" {
+		t.Errorf("without its ConfigMap, the restore is repeated: %s", steps)
+	}
+	deleted := running(3, namespace{"PersistentVolumeClaim/data-raftcask-3": "{metadata: {deletionTimestamp: '2026-01-01T00:00:00Z'}}"})
+	if steps := installIn(t, deleted, "raftcask", values).steps("pre-upgrade"); strings.Contains(steps, "set-aside-3") || !strings.Contains(steps, "set-aside-2") {
+		t.Errorf("a claim that is being deleted cannot be mounted: %s", steps)
+	}
+}

@@ -20,6 +20,9 @@ metadata:
   {{- if $state.founded }}
   annotations:
     raftcask/founded: "true"
+    {{- with dig "restore" "name" "" .Values.AsMap }}
+    raftcask/restored: {{ quote . }} # no later upgrade restores it, even without the hook's ConfigMap
+    {{- end }}
   {{- end }}
 spec:
   replicas: {{ .Values.replicas }}
@@ -87,8 +90,8 @@ spec:
             - name: RAFTCASK_STARTED_BY_CHART # an empty node asks whether its claim is new
               value: "true"
             {{- end }}
-            {{- if and $state.restores $state.newSecret }}
-            - name: RAFTCASK_RESET_DEFAULT_USER # the backup has another password than the new Secret
+            {{- if and $state.restores .Release.IsInstall $state.ownSecret }}
+            - name: RAFTCASK_RESET_DEFAULT_USER # the backup has another password than the chart's Secret
               value: "true"
             {{- end }}
             {{- with get .Values "extraEnv" }}
