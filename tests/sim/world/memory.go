@@ -108,11 +108,16 @@ func (w *world) workOffBacklog() bool {
 	return w.await(comesBack, "all nodes are ready after the full memory", w.allReady)
 }
 
-// succeeds tries again after any error but OOM.
+// waitedForRoom is less than any command may wait. The collection of garbage can take longer than a
+// short --leader-wait, and the command then gets OOM at its latest time.
+const waitedForRoom = 1500 * time.Millisecond
+
+// succeeds tries again after any error but an OOM that has not waited for room.
 func (w *world) succeeds(what string, try func() error) bool {
 	var last error
 	_ = poll(healTime, func() error { // last has the error
-		if last = try(); isOOM(last) {
+		began := time.Now()
+		if last = try(); isOOM(last) && time.Since(began) < waitedForRoom {
 			return nil
 		}
 		return last
