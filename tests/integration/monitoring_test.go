@@ -219,6 +219,7 @@ func TestDashboardAndAlertsWorkWithPrometheus(t *testing.T) {
 	}
 	t.Parallel()
 	c := newSecuredCluster(t)
+	c.Nodes[0].Flags = append([]string{"--etcd-addr", harness.FreeAddr(t)}, c.Nodes[0].Flags...) // a rule counts its connections
 	p := startPrometheus(t, c)
 	c.start()
 
