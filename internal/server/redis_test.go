@@ -69,7 +69,7 @@ func TestNodeTellsOfItselfAsRedisDoes(t *testing.T) {
 	compare("INFO commandstats", `cmdstat_set:calls=\d+`)
 	compare("INFO commandstats", `failed_calls=[1-9]`)
 
-	for _, untrue := range []string{"appendonly no", "appendfsync everysec", "maxmemory-policy allkeys-lru", "timeout 10", "requirepass x"} {
+	for _, untrue := range []string{"appendonly no", "appendfsync everysec", "maxmemory-policy allkeys-lru", "tcp-keepalive 10", "requirepass x"} {
 		if got := node("CONFIG SET " + untrue); !strings.HasPrefix(got, "ERR") {
 			t.Errorf("CONFIG SET %s: %s", untrue, got)
 		}
