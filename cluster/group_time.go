@@ -83,8 +83,8 @@ func (s *raftInstance) heedWallClock(ctx context.Context) {
 	}
 }
 
-// correctLocked adjusts the cluster's clock to a survey. If most wall clocks contradict it, it stores
-// a new correction. The caller must hold s.day.storing.
+// correctLocked adjusts the cluster's clock to a survey. If most wall clocks contradict it, it
+// stores a new correction. The caller must hold s.day.storing.
 func (s *raftInstance) correctLocked(ctx context.Context, c clockSurvey) {
 	g := s.group
 	if g.ClockCorrection() != c.correction { // a later survey has come first

@@ -374,9 +374,9 @@ const (
 	soughtTime = 30 * time.Second
 )
 
-// mayBeMissed reports whether a node without --join must not found a cluster yet. It may be the first
-// node of a cluster that has grown, and have lost its disk. It cannot ask, so it listens for a moment
-// whether that cluster looks for it. A node on loopback starts at once.
+// mayBeMissed reports whether a node without --join must not found a cluster yet. It may be the
+// first node of a cluster that has grown, and have lost its disk. It cannot ask, so it listens for
+// a moment whether that cluster looks for it. A node on loopback starts at once.
 func (n *Node) mayBeMissed() bool {
 	peers, listens := n.cfg.Peers.(interface {
 		Sought(within time.Duration) bool

@@ -169,9 +169,9 @@ type tickDelays struct {
 // tickMemory is how long a slow tick counts as evidence that commits are slow.
 const tickMemory = 30 * time.Second
 
-// longestCommit limits the time of a commit that a tick may store. That time is an estimate from what
-// the voters say of their disks. It is far too high while the only one that has answered remembers
-// a hang, and each lease would get twice as much grace, for four times as long.
+// longestCommit limits the time of a commit that a tick may store. That time is an estimate from
+// what the voters say of their disks. It is far too high while the only one that has answered
+// remembers a hang, and each lease would get twice as much grace, for four times as long.
 func (d tickDelays) longestCommit(now time.Time) time.Duration {
 	if now.Sub(d.tookAt) > tickMemory {
 		return 0

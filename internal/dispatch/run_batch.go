@@ -60,8 +60,8 @@ type knownLevel struct {
 	refusal error // why the cluster lacks that level; nil if no level was refused
 }
 
-// needLevel returns why the cluster has not reached a feature level, or nil if it has. If it can, the
-// cluster raises its level for the command with the given name. An empty name only asks.
+// needLevel returns why the cluster has not reached a feature level, or nil if it has. If it can,
+// the cluster raises its level for the command with the given name. An empty name only asks.
 func (c *Client) needLevel(level int, by string) error {
 	if level <= c.reached {
 		return nil

@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// withWallClocks runs a test on machines whose wall clocks are all ahead by as much as the test says.
+// withWallClocks runs a test on machines whose wall clocks are all ahead by as much as the test
+// says.
 func withWallClocks(t *testing.T, nodes int, ahead time.Duration, test func(r *rack, set func(ahead time.Duration))) {
 	var offset atomic.Int64
 	offset.Store(int64(ahead))

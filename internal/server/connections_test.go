@@ -227,7 +227,8 @@ func TestAdministratorGetsIntoFullPortsOfEtcdAndHTTP(t *testing.T) {
 	})
 }
 
-// With one address, rueidis asks for CLUSTER SLOTS. If that works, it panics at an MGET across slots.
+// With one address, rueidis asks for CLUSTER SLOTS. If that works, it panics at an MGET across
+// slots.
 func TestSentinelModeIsNotTakenForARedisCluster(t *testing.T) {
 	withRack(t, 3, func(cfg *Config) { cfg.NoCluster = true }, func(r *rack) {
 		roles := r.roles()

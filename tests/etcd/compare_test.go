@@ -83,7 +83,8 @@ func (oldEtcd) skips(method string, request proto.Message) bool {
 	return method == "KV/RangeStream" || method == "Auth/AuthStatus" // it lacks these
 }
 
-// anyError is true where a request can have several faults, which old versions check in another order.
+// anyError is true where a request can have several faults, which old versions check in another
+// order.
 func (oldEtcd) anyError(request proto.Message) bool {
 	put, isPut := request.(*pb.PutRequest)
 	_, isTxn := request.(*pb.TxnRequest)

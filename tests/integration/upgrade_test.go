@@ -343,8 +343,8 @@ func TestRollingUpgradeFromBitmapsAndBack(t *testing.T) {
 	upgradeAndGoBack(t, "0.7", 5)
 }
 
-// TestUpgradeIsRolledBackWithoutPreparation: nobody sets a flag. The last release opens the data of all
-// nodes, and a backup that the new version has made.
+// TestUpgradeIsRolledBackWithoutPreparation: nobody sets a flag. The last release opens the data of
+// all nodes, and a backup that the new version has made.
 func TestUpgradeIsRolledBackWithoutPreparation(t *testing.T) {
 	t.Parallel()
 	old, c := harness.Release(t, "0.7"), harness.NewCluster(t, 3)

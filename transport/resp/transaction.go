@@ -145,7 +145,8 @@ func (c *session) transact(r dispatch.Request) {
 }
 
 // watch asks the leader for the state of keys. If a key is watched already, the older state counts.
-// WATCH shares a batch only with reads: beside writes, its index would not tell which of them it saw.
+// WATCH shares a batch only with reads: beside writes, its index would not tell which of them it
+// saw.
 func (c *session) watch(r dispatch.Request) {
 	if c.batch.writes || c.mode.Stale && !c.tx.watches() { // earlier reads may still be stale
 		c.finishBatch()

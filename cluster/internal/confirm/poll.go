@@ -86,8 +86,8 @@ func (p *poll) run(ctx context.Context, voters []string, needed int, term uint64
 	return false, fmt.Errorf("%w: %d of %d other voters agreed, %d are needed: %w", ErrNotConfirmed, len(agreed), len(voters), needed, err)
 }
 
-// runAlone is run without a goroutine, for a majority that needs one more voter at most. It asks only
-// the voter that has just answered promptly, and gives up after askRestAfter.
+// runAlone is run without a goroutine, for a majority that needs one more voter at most. It asks
+// only the voter that has just answered promptly, and gives up after askRestAfter.
 func (p *poll) runAlone(ctx context.Context, voters []string, needed int, term uint64) (agreed bool) {
 	if needed != 1 {
 		return needed <= 0

@@ -49,9 +49,9 @@ func (t *Tree) RemovePresent(key []byte) {
 	}
 }
 
-// post returns false if the change must go to its leaf. Only a key that is shorter than any separator
-// that was cut off finds its child without a read. The last child gets no posts, so that rising keys
-// fill their nodes.
+// post returns false if the change must go to its leaf. Only a key that is shorter than any
+// separator that was cut off finds its child without a read. The last child gets no posts, so that
+// rising keys fill their nodes.
 func (t *Tree) post(key []byte, change int) bool {
 	root := t.root
 	if !t.Buffers || root.level == 0 || len(key) >= maxSeparatorBytes {

@@ -98,8 +98,8 @@ func (p *poster) step(t *Tree) {
 	}
 }
 
-// A crash loses the commands that were not committed, and the cache. A new leader or a rollback loses
-// such commands too, while the cache keeps their nodes.
+// A crash loses the commands that were not committed, and the cache. A new leader or a rollback
+// loses such commands too, while the cache keeps their nodes.
 func TestTreeWithPostsBehavesLikeASliceAcrossCrashes(t *testing.T) {
 	seed, err := strconv.ParseUint(os.Getenv("RAFTCASK_SEED"), 10, 64)
 	if err != nil {

@@ -126,7 +126,8 @@ func (b *Budget) takeTurn(wanted int64, pause func()) bool {
 }
 
 // await calls try with mu held until that is done: once at once, and then as the next in line, or
-// beside it. try must be done if it may not be patient. await returns false if the line was too long.
+// beside it. try must be done if it may not be patient. await returns false if the line was too
+// long.
 func (b *Budget) await(pause func(), inLine bool, try func(patient bool) (done bool)) bool {
 	locked := func(patient bool) bool {
 		b.mu.Lock()
