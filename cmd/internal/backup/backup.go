@@ -41,6 +41,7 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/backup/seal"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/paths"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
@@ -96,7 +97,7 @@ be a bucket, or a directory of its own; the next run with --follow goes on in it
 	cmd.Flags().BoolVar(&j.follow, "follow", false, "keep the backup current, and keep its earlier states")
 	cmd.Flags().BoolVar(&j.fullSpeed, "full-speed", false, "do not yield to writers")
 	j.keep = defaultKeep
-	cmd.Flags().Var(cli.Duration(&j.keep), "keep", "with --follow or a bucket: how far back a restore must reach; what is older is removed. A bucket remembers it")
+	cmd.Flags().Var(flagset.Duration(&j.keep), "keep", "with --follow or a bucket: how far back a restore must reach; what is older is removed. A bucket remembers it")
 	cmd.Flags().StringArrayVar(&encryptTo, "encrypt-to", nil, "encrypt to this public `key` of age, or to those in a file; may be repeated")
 	return cmd
 }

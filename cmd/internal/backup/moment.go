@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 )
 
 // target is the moment to restore: the entries up to an index that were made before a time.
@@ -78,7 +79,7 @@ var longUnit = regexp.MustCompile(`(s)ec(?:ond)?s?|(m)in(?:ute)?s?|(h)(?:ou)?rs?
 // timeAgo reads "10m", "-10m", "10m ago" and "10 minutes ago".
 func timeAgo(text string, now time.Time) (time.Time, bool) {
 	text = strings.TrimPrefix(strings.TrimSuffix(strings.ToLower(text), "ago"), "now")
-	d, err := cli.ParseDuration(longUnit.ReplaceAllString(strings.TrimPrefix(strings.TrimSpace(text), "-"), "$1$2$3"))
+	d, err := flagset.ParseDuration(longUnit.ReplaceAllString(strings.TrimPrefix(strings.TrimSpace(text), "-"), "$1$2$3"))
 	return now.Add(-d), err == nil && d > 0
 }
 

@@ -21,6 +21,7 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 )
 
 // options are the flags.
@@ -73,11 +74,11 @@ it early, with the result so far.`,
 	o.OnKeys = true
 	o.Register(cmd, true)
 	f := cmd.Flags()
-	f.Var(cli.Choice(&o.requests, sets, gets, mixed), "requests", "what to ask for")
-	f.Var(cli.Count(&o.clients, 1, mostAtOnce), "clients", "clients that send one request after another")
-	f.Var(cli.Count(&o.rate, 0, 1_000_000), "rate", "requests a second, sent when they are due (default: as many as the clients make)")
-	f.Var(cli.Duration(&o.duration), "duration", "how long to measure")
-	f.Var(cli.Size(&o.sizeBytes, 0, 64<<20), "size", "length of the values")
+	f.Var(flagset.Choice(&o.requests, sets, gets, mixed), "requests", "what to ask for")
+	f.Var(flagset.Count(&o.clients, 1, mostAtOnce), "clients", "clients that send one request after another")
+	f.Var(flagset.Count(&o.rate, 0, 1_000_000), "rate", "requests a second, sent when they are due (default: as many as the clients make)")
+	f.Var(flagset.Duration(&o.duration), "duration", "how long to measure")
+	f.Var(flagset.Size(&o.sizeBytes, 0, 64<<20), "size", "length of the values")
 	return cmd
 }
 

@@ -29,6 +29,7 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/frometcd"
 	"github.com/raftcask/raftcask/cmd/internal/redismove"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 )
 
 // maxValueBytes is the largest value that any cluster can be configured to accept. All files in
@@ -57,17 +58,17 @@ func (o *options) register(cmd *cobra.Command) {
 	o.Register(cmd, true)
 	f := cmd.Flags()
 	f.StringVar(&o.prefix, "prefix", "", "text in front of each key")
-	f.Var(cli.Choice(&o.format, formatConsul, formatLines, formatCSV, formatTSV, formatMap, formatRawTSV, formatList, formatEtcd),
+	f.Var(flagset.Choice(&o.format, formatConsul, formatLines, formatCSV, formatTSV, formatMap, formatRawTSV, formatList, formatEtcd),
 		"format", "`form` of the file: consul, jsonl, csv, tsv, map, raw-tsv, list or etcd (default: by its contents)")
 	f.BoolVar(&o.links, "follow-links", false, "follow symbolic links that stay inside the directory")
-	f.Var(cli.Count(&o.workers, 1, 1024), "workers", "files, or batches of keys, that are processed at the same time")
+	f.Var(flagset.Count(&o.workers, 1, 1024), "workers", "files, or batches of keys, that are processed at the same time")
 	o.redis.Register(f)
 	o.registerExclude(cmd)
 
 	// --patience limits all attempts together, as --timeout does. It wins, because commands that
 	// have both mean a single attempt by --timeout.
 	var oldTimeout time.Duration
-	f.Var(cli.Duration(&oldTimeout), "patience", "deprecated: use --timeout")
+	f.Var(flagset.Duration(&oldTimeout), "patience", "deprecated: use --timeout")
 	f.Lookup("patience").Hidden = true
 	connect := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {

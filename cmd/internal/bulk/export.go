@@ -14,6 +14,7 @@ import (
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/redismove"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 )
 
 // NewExport is the subcommand export.
@@ -86,8 +87,8 @@ the URL ends in its number. Stop the writers first, or use --follow as for impor
 	o.registerExclude(cmd)
 	cmd.Flags().BoolVar(&o.follow, "follow", false, "go on copying the changes to a Redis server, until Enter begins the cut-over")
 	cmd.Flags().BoolVar(&o.replace, "replace", false, "accept a Redis server that has other keys, and delete those that the cluster lacks")
-	cmd.Flags().Var(cli.Count(&o.workers, 1, 1024), "workers", "batches of keys that are copied to a Redis server at the same time")
-	cmd.Flags().Var(cli.Choice(&format, formatConsul, formatLines, formatCSV, formatTSV, formatMap), "format", "form of the file (default: by its name)")
+	cmd.Flags().Var(flagset.Count(&o.workers, 1, 1024), "workers", "batches of keys that are copied to a Redis server at the same time")
+	cmd.Flags().Var(flagset.Choice(&format, formatConsul, formatLines, formatCSV, formatTSV, formatMap), "format", "form of the file (default: by its name)")
 	cmd.Flags().StringArrayVar(&prefixes, "prefix", nil, "only the keys that begin with this `text`; may be repeated")
 	return cmd
 }

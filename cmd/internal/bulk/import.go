@@ -10,6 +10,7 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/frometcd"
 	"github.com/raftcask/raftcask/cmd/internal/redismove"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 )
 
 var errEtcdInDatabase = cli.Usagef("the keys of etcd's API are in no database: name none with --db or in --addr")
@@ -91,7 +92,7 @@ during the cut-over.`,
 	etcd.RegisterImport(cmd.Flags())
 	cmd.Flags().BoolVar(&o.follow, "follow", false, "go on copying the changes of a running server, until Enter begins the cut-over")
 	cmd.Flags().BoolVar(&o.replace, "replace", false, "with --follow, accept a cluster that has other keys, and delete those that Redis lacks")
-	cmd.Flags().Var(cli.Duration(&o.pause), "pause-source", "with --follow, make Redis hold all writes for this long from the cut-over on")
+	cmd.Flags().Var(flagset.Duration(&o.pause), "pause-source", "with --follow, make Redis hold all writes for this long from the cut-over on")
 	return cmd
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/redismove"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 )
 
 // maxDumpBytes limits an unpacked dump, because all of it is checked in memory before the first write.
@@ -132,7 +133,7 @@ func readDump(in *bufio.Reader, limit int64) ([]byte, error) {
 	case err != nil:
 		return nil, fmt.Errorf("it cannot be read to its end: %w", err)
 	case int64(len(data)) > limit:
-		return nil, fmt.Errorf("its contents are longer than %s; export one prefix at a time", cli.FormatSize(limit))
+		return nil, fmt.Errorf("its contents are longer than %s; export one prefix at a time", flagset.FormatSize(limit))
 	}
 	return data, nil
 }

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 )
 
 // file is one regular file of a tree, with its key in the store.
@@ -22,7 +22,7 @@ func (f file) size() (int64, error) {
 		return 0, err
 	}
 	if info.Size() > maxValueBytes {
-		return 0, fmt.Errorf("%s is longer than %s, the limit for a value", f.path, cli.FormatSize(maxValueBytes))
+		return 0, fmt.Errorf("%s is longer than %s, the limit for a value", f.path, flagset.FormatSize(maxValueBytes))
 	}
 	return info.Size(), nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
@@ -127,7 +128,7 @@ func (o *options) importUsers(cmd *cobra.Command, sdk *client.Client, source str
 		return cli.Usagef("import: %s has users, to which --prefix and --db do not apply", sourceName(source))
 	}
 	if len(data) > maxUsersBytes {
-		return fmt.Errorf("no user is imported from %s: a file of users has at most %s", sourceName(source), cli.FormatSize(maxUsersBytes))
+		return fmt.Errorf("no user is imported from %s: a file of users has at most %s", sourceName(source), flagset.FormatSize(maxUsersBytes))
 	}
 	f, err := readUsers(input.Decode(data), strings.ToLower(filepath.Base(source)))
 	if err == nil {

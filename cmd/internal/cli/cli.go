@@ -1,5 +1,5 @@
-// Package cli has what all subcommands of raftcask share: how they run and fail, the values of
-// flags, the flags and variables that say how to reach a cluster, and the form of the output.
+// Package cli has what all subcommands of raftcask share: how they run and fail, the flags and
+// variables that say how to reach a cluster, and the form of the output.
 //
 //	var c cli.Connection
 //	cmd := c.Command(false, "get KEY", "Print …", "…", func(cmd *cobra.Command, sdk *client.Client, args []string) error {
@@ -20,6 +20,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 )
 
 // These are the exit codes. Tools depend on them.
@@ -75,7 +77,7 @@ func complete(cmd *cobra.Command) {
 		cmd.Args = arguments(strings.Fields(cmd.Use)[1:])
 	}
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		widenSwitch(f)
+		flagset.WidenSwitch(f)
 		if choices := strings.Split(f.Value.Type(), "|"); len(choices) > 1 {
 			// It fails only for a flag that does not exist, or that already has a completion.
 			_ = cmd.RegisterFlagCompletionFunc(f.Name, cobra.FixedCompletions(choices, cobra.ShellCompDirectiveNoFileComp))

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 	"github.com/raftcask/raftcask/internal/sys/input"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
@@ -48,16 +49,16 @@ func (c *Connection) Register(cmd *cobra.Command, tables bool) {
 	f := cmd.Flags()
 	f.Var(c.addresses(), "addr", "RESP addresses of the cluster: host, host:port, redis://… or rediss://…; RAFTCASK_ADDR replaces the default")
 	if c.OnKeys {
-		f.Var(Count(&c.Database, 0, input.Databases-1), "db", "`number` of the database; redis://host/1 in --addr names one too")
+		f.Var(flagset.Count(&c.Database, 0, input.Databases-1), "db", "`number` of the database; redis://host/1 in --addr names one too")
 	}
-	f.Var(Name(&c.user), "user", "`name` to log in with (default: the user default)")
-	f.Var(Path(&c.password.Path), "password-file", "`file` with the password; RAFTCASK_PASSWORD is the password itself")
+	f.Var(flagset.Name(&c.user), "user", "`name` to log in with (default: the user default)")
+	f.Var(flagset.Path(&c.password.Path), "password-file", "`file` with the password; RAFTCASK_PASSWORD is the password itself")
 	f.BoolVar(&c.tls, "tls", false, "connect with TLS")
-	f.Var(Path(&c.tlsFiles.ca), "tls-ca", "`file` with the authority that signed the nodes' certificates (default: those of the system)")
-	f.Var(Path(&c.tlsFiles.cert), "tls-cert", "`file` with a certificate for this client")
-	f.Var(Path(&c.tlsFiles.key), "tls-key", "`file` with its key")
+	f.Var(flagset.Path(&c.tlsFiles.ca), "tls-ca", "`file` with the authority that signed the nodes' certificates (default: those of the system)")
+	f.Var(flagset.Path(&c.tlsFiles.cert), "tls-cert", "`file` with a certificate for this client")
+	f.Var(flagset.Path(&c.tlsFiles.key), "tls-key", "`file` with its key")
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error { return c.load(cmd) }
-	f.Var(Duration(&c.Timeout), "timeout", "how long to wait for an answer")
+	f.Var(flagset.Duration(&c.Timeout), "timeout", "how long to wait for an answer")
 	if tables {
 		c.Output.Register(cmd)
 	}
@@ -66,11 +67,11 @@ func (c *Connection) Register(cmd *cobra.Command, tables bool) {
 // addresses is the value of --addr, which may be given repeatedly.
 func (c *Connection) addresses() pflag.Value {
 	var given []string
-	return value[[]string]{&c.Addrs, listKind, func(text string) (_ []string, err error) {
+	return flagset.New(&c.Addrs, flagset.ListKind, func(text string) (_ []string, err error) {
 		given, c.namesDB = append(given, text), c.namesDB || databaseInURL.MatchString(text)
 		c.target, err = input.ParseTarget(strings.Join(given, ","))
 		return c.target.Addrs, err
-	}, func(list []string) string { return strings.Join(list, ",") }}
+	}, func(list []string) string { return strings.Join(list, ",") })
 }
 
 var databaseInURL = regexp.MustCompile(`://[^/,]*/\d`)
@@ -95,7 +96,7 @@ func (c *Connection) load(cmd *cobra.Command) error {
 	for _, line := range env.Unused {
 		Say(cmd.ErrOrStderr(), "%s", line)
 	}
-	if err := loadEnvironment(f, accessVariables(env.Lookup)); err != nil {
+	if err := flagset.LoadEnvironment(f, accessVariables(env.Lookup)); err != nil {
 		return err
 	}
 	if !f.Changed("db") {
@@ -124,7 +125,7 @@ func (c *Connection) load(cmd *cobra.Command) error {
 // accessVariables limits a lookup to the variables that say how to reach a cluster.
 func accessVariables(getenv func(string) (string, bool)) func(string) (string, bool) {
 	return func(name string) (string, bool) {
-		if !strings.HasPrefix(name, variable("tls")) && name != variable("addr") && name != variable("user") && name != variable("password-file") {
+		if !strings.HasPrefix(name, flagset.Variable("tls")) && name != flagset.Variable("addr") && name != flagset.Variable("user") && name != flagset.Variable("password-file") {
 			return "", false
 		}
 		return getenv(name)

@@ -5,6 +5,8 @@ import (
 	"io"
 
 	"github.com/spf13/cobra"
+
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 )
 
 // Output is the flag --output: the form in which a command prints its result.
@@ -19,7 +21,7 @@ const (
 // Register adds the flag.
 func (o *Output) Register(cmd *cobra.Command) {
 	*o = Text
-	cmd.Flags().Var(Choice((*string)(o), string(Text), string(JSON)), "output", "form of the result")
+	cmd.Flags().Var(flagset.Choice((*string)(o), string(Text), string(JSON)), "output", "form of the result")
 }
 
 // Result is something that a command prints.

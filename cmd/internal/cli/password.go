@@ -1,12 +1,14 @@
 package cli
 
-import "github.com/raftcask/raftcask/internal/sys/input"
+import (
+	"github.com/raftcask/raftcask/internal/sys/flagset"
+	"github.com/raftcask/raftcask/internal/sys/input"
+)
 
-// These variables contain the secret and the password, for users who do not keep them in files. No
-// flag contains them, because everybody on the machine can read a command line.
+// These variables contain the secret and the password.
 const (
-	SecretVariable   = "RAFTCASK_SECRET"
-	PasswordVariable = "RAFTCASK_PASSWORD"
+	SecretVariable   = flagset.SecretVariable
+	PasswordVariable = flagset.PasswordVariable
 )
 
 // PasswordFile is the flag --password-file. Read sets Text to the password, if there is one.

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 	"github.com/raftcask/raftcask/internal/sys/input"
 	"github.com/raftcask/raftcask/internal/sys/logging"
 )
@@ -56,15 +57,15 @@ func addsUp(f *pflag.Flag) bool {
 
 // Databases is a list of the numbers of databases, separated by commas or given repeatedly.
 func Databases(list *[]int) pflag.Value {
-	return value[[]int]{list, "int,...", func(text string) ([]int, error) {
+	return flagset.New(list, "int,...", func(text string) ([]int, error) {
 		all := slices.Clone(*list)
 		for word := range strings.SplitSeq(text, ",") {
 			var db int
-			if err := Count(&db, 0, input.Databases-1).Set(word); err != nil {
+			if err := flagset.Count(&db, 0, input.Databases-1).Set(word); err != nil {
 				return nil, err
 			}
 			all = append(all, db)
 		}
 		return all, nil
-	}, func(list []int) string { return strings.ReplaceAll(strings.Trim(fmt.Sprint(list), "[]"), " ", ",") }}
+	}, func(list []int) string { return strings.ReplaceAll(strings.Trim(fmt.Sprint(list), "[]"), " ", ",") })
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
@@ -59,9 +60,7 @@ func nearestCommand(cmd *cobra.Command, word string) string {
 // nearestFlag returns the flag that the user probably meant, or "". The flags have the name of their
 // command.
 func nearestFlag(flags *pflag.FlagSet, name string) string {
-	var names []string
-	flags.VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
-	near := input.Nearest(strings.ReplaceAll(name, "_", "-"), names)
+	near := flagset.Nearest(flags, name)
 	if slices.Contains(removing, "--"+near) || slices.Contains(removing, flags.Name()+" --"+near) {
 		return ""
 	}

@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/raftcask/raftcask/internal/sys/bytesize"
 )
 
 // PlainOrQuoted quotes text that has control characters, is not UTF-8, or looks quoted itself.
@@ -24,3 +26,6 @@ func Counted[N int | int64 | uint64](n N, noun string) string {
 	}
 	return fmt.Sprintf("%d %s", n, noun)
 }
+
+// HumanSize returns n rounded to about three digits.
+func HumanSize(n int64) string { return bytesize.Human(n) }

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
@@ -21,21 +22,11 @@ type ExitCode int
 
 func (c ExitCode) Error() string { return fmt.Sprintf("exit code %d", int(c)) }
 
-// usageError is a mistake in the command line or the configuration: exit code 2.
-type usageError struct{ text string }
-
-func (e *usageError) Error() string { return e.text }
-
-// Usagef returns an error about a mistake in the command line or the configuration.
-func Usagef(format string, args ...any) error {
-	return &usageError{text: fmt.Sprintf(format, args...)}
-}
+// Usagef returns an error about a mistake in the command line or the configuration: exit code 2.
+func Usagef(format string, args ...any) error { return flagset.Usagef(format, args...) }
 
 // IsUsage reports whether err comes from Usagef.
-func IsUsage(err error) bool {
-	var usage *usageError
-	return errors.As(err, &usage)
-}
+func IsUsage(err error) bool { return flagset.IsUsage(err) }
 
 // Group turns cmd into a command that only has subcommands.
 func Group(cmd *cobra.Command, subs ...*cobra.Command) *cobra.Command {

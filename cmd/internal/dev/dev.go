@@ -23,6 +23,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 	"github.com/raftcask/raftcask/internal/sys/logging"
 )
 
@@ -74,13 +75,13 @@ see "raftcask serve --help".`,
 		}),
 	}
 	f := cmd.Flags()
-	f.Var(cli.Count(&o.nodes, 1, maxNodes), "nodes", "number of nodes")
-	f.Var(cli.Path(&o.dir), "dir", "directory of the nodes' data (default: a temporary one, removed at the end if all went well)")
-	f.Var(cli.Count(&o.respPort, 1, 65535-gossipPortOffset-maxNodes+1), "resp-port", "RESP port of the first node")
+	f.Var(flagset.Count(&o.nodes, 1, maxNodes), "nodes", "number of nodes")
+	f.Var(flagset.Path(&o.dir), "dir", "directory of the nodes' data (default: a temporary one, removed at the end if all went well)")
+	f.Var(flagset.Count(&o.respPort, 1, 65535-gossipPortOffset-maxNodes+1), "resp-port", "RESP port of the first node")
 	f.StringVar(&o.bind, "bind", o.bind, "`IP` address where the RESP and HTTP ports listen; 0.0.0.0 in a container")
 	f.BoolVar(&o.etcd, "etcd", false, "also serve etcd's API: node i on its RESP port + 4000")
 	f.BoolVar(&o.restart, "restart", false, "start a node again when its process ends")
-	f.Var(cli.LogLevel(&o.logLevel), "log-level", "lowest level of messages in the nodes' logs (default info)")
+	f.Var(flagset.LogLevel(&o.logLevel), "log-level", "lowest level of messages in the nodes' logs (default info)")
 	return cmd
 }
 

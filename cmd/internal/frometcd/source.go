@@ -27,6 +27,7 @@ import (
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
@@ -56,16 +57,16 @@ type Flags struct {
 func (f *Flags) RegisterImport(set *pflag.FlagSet) {
 	f.Register(set)
 	f.grace = time.Minute
-	set.Var(cli.Duration(&f.grace), "etcd-lease-grace", "`time` after the import in which no lease of etcd ends, so that its holder can find the cluster")
+	set.Var(flagset.Duration(&f.grace), "etcd-lease-grace", "`time` after the import in which no lease of etcd ends, so that its holder can find the cluster")
 	set.BoolVar(&f.wholeHistory, "etcd-whole-history", false, "with --follow, copy all revisions that etcd has, not only the recent ones; that slows etcd's writers down")
 }
 
 // Register adds the flags.
 func (f *Flags) Register(set *pflag.FlagSet) {
-	set.Var(cli.Path(&f.password), "etcd-password-file", "`file` with the password of etcd's user, instead of the one in its URL")
-	set.Var(cli.Path(&f.ca), "etcd-tls-ca", "`file` with the authority that signed the certificate of etcd (default: those of the system)")
-	set.Var(cli.Path(&f.cert), "etcd-tls-cert", "`file` with a client certificate for etcd")
-	set.Var(cli.Path(&f.key), "etcd-tls-key", "`file` with its key")
+	set.Var(flagset.Path(&f.password), "etcd-password-file", "`file` with the password of etcd's user, instead of the one in its URL")
+	set.Var(flagset.Path(&f.ca), "etcd-tls-ca", "`file` with the authority that signed the certificate of etcd (default: those of the system)")
+	set.Var(flagset.Path(&f.cert), "etcd-tls-cert", "`file` with a client certificate for etcd")
+	set.Var(flagset.Path(&f.key), "etcd-tls-key", "`file` with its key")
 }
 
 // source is the keys of an etcd at one revision, and its leases.

@@ -19,6 +19,7 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -50,7 +51,7 @@ func newShrink() *cobra.Command {
 			}
 			return s.run(cmd.Context())
 		})
-	cmd.Flags().Var(cli.Count(&s.replicas, 1, 99), "replicas", "number of pods that stay")
+	cmd.Flags().Var(flagset.Count(&s.replicas, 1, 99), "replicas", "number of pods that stay")
 	_ = cmd.MarkFlagRequired("replicas") // it exists
 	return cmd
 }

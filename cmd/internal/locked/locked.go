@@ -19,6 +19,7 @@ import (
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/client/lock"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 )
 
 // killAfter is how long a program may take to end after its lock was lost.
@@ -60,8 +61,8 @@ gets SIGTERM, and SIGKILL a second later, and the exit code is 1.`,
 		}
 		return nil
 	}
-	cmd.Flags().Var(cli.Duration(&ttl), "ttl", "how long the lock stays taken if this process dies")
-	cmd.Flags().Var(waitFlag{cli.Duration(&lockTimeout), &lockTimeout}, "wait", "give up after this time, with exit code 1; 0: at once if the lock is taken (default: wait for ever)")
+	cmd.Flags().Var(flagset.Duration(&ttl), "ttl", "how long the lock stays taken if this process dies")
+	cmd.Flags().Var(waitFlag{flagset.Duration(&lockTimeout), &lockTimeout}, "wait", "give up after this time, with exit code 1; 0: at once if the lock is taken (default: wait for ever)")
 	return cmd
 }
 
@@ -74,7 +75,7 @@ type waitFlag struct {
 func (waitFlag) String() string { return "" }
 
 func (w waitFlag) Set(text string) error {
-	if d, err := cli.ParseDuration(text); err == nil && d == 0 {
+	if d, err := flagset.ParseDuration(text); err == nil && d == 0 {
 		*w.time = 0
 		return nil
 	}

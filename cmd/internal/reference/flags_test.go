@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/program"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 )
 
 // topics sorts the settings by their names. A setting belongs to the first topic that matches.
@@ -37,7 +38,7 @@ func serveFlags() *pflag.FlagSet {
 func settingsTable() (text string) {
 	rows := make([]string, len(topics))
 	serveFlags().VisitAll(func(f *pflag.Flag) {
-		if f.Hidden || f.Name == cli.CheckFlag {
+		if f.Hidden || f.Name == flagset.CheckFlag {
 			return
 		}
 		i := slices.IndexFunc(topics, func(t struct{ title, pattern string }) bool { return regexp.MustCompile(t.pattern).MatchString(f.Name) })

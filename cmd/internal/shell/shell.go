@@ -20,6 +20,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
@@ -135,7 +136,7 @@ func runLines(ctx context.Context, s *session, in io.Reader) error {
 	}
 	switch err := lines.Err(); {
 	case errors.Is(err, bufio.ErrTooLong):
-		return fmt.Errorf("line %d is longer than %s; it was not sent", number, cli.FormatSize(maxLineBytes))
+		return fmt.Errorf("line %d is longer than %s; it was not sent", number, flagset.FormatSize(maxLineBytes))
 	case err != nil:
 		return fmt.Errorf("read line %d: %w", number, err)
 	case s.queuing:

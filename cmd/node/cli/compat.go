@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 	"github.com/raftcask/raftcask/internal/sys/logging"
 )
 
@@ -32,8 +33,8 @@ type (
 
 // Constants of cmd/internal/cli.
 const (
-	CheckFlag        = cli.CheckFlag
-	ConfigFlag       = cli.ConfigFlag
+	CheckFlag        = flagset.CheckFlag
+	ConfigFlag       = flagset.ConfigFlag
 	ExitDone         = cli.ExitDone
 	ExitFailed       = cli.ExitFailed
 	ExitUsage        = cli.ExitUsage
@@ -48,34 +49,34 @@ var (
 	ErrReported = cli.ErrReported
 )
 
-// Advertised forwards to the function of that name in cmd/internal/cli.
-func Advertised(text *string) pflag.Value { return cli.Advertised(text) }
+// Advertised forwards to the function of that name in internal/sys/flagset.
+func Advertised(text *string) pflag.Value { return flagset.Advertised(text) }
 
-// Choice forwards to the function of that name in cmd/internal/cli.
-func Choice(text *string, choices ...string) pflag.Value { return cli.Choice(text, choices...) }
+// Choice forwards to the function of that name in internal/sys/flagset.
+func Choice(text *string, choices ...string) pflag.Value { return flagset.Choice(text, choices...) }
 
-// Count forwards to the function of that name in cmd/internal/cli.
-func Count(n *int, least, most int) pflag.Value { return cli.Count(n, least, most) }
+// Count forwards to the function of that name in internal/sys/flagset.
+func Count(n *int, least, most int) pflag.Value { return flagset.Count(n, least, most) }
 
 // Daemon forwards to the function of that name in cmd/internal/cli.
 func Daemon(run func(cmd *cobra.Command, stderr *logging.Queue) error) func(*cobra.Command, []string) error {
 	return cli.Daemon(run)
 }
 
-// Duration forwards to the function of that name in cmd/internal/cli.
-func Duration(d *time.Duration) pflag.Value { return cli.Duration(d) }
+// Duration forwards to the function of that name in internal/sys/flagset.
+func Duration(d *time.Duration) pflag.Value { return flagset.Duration(d) }
 
-// FormatSize forwards to the function of that name in cmd/internal/cli.
-func FormatSize(n int64) string { return cli.FormatSize(n) }
+// FormatSize forwards to the function of that name in internal/sys/flagset.
+func FormatSize(n int64) string { return flagset.FormatSize(n) }
 
 // Group forwards to the function of that name in cmd/internal/cli.
 func Group(cmd *cobra.Command, subs ...*cobra.Command) *cobra.Command { return cli.Group(cmd, subs...) }
 
-// HostPort forwards to the function of that name in cmd/internal/cli.
-func HostPort(text *string) pflag.Value { return cli.HostPort(text) }
+// HostPort forwards to the function of that name in internal/sys/flagset.
+func HostPort(text *string) pflag.Value { return flagset.HostPort(text) }
 
-// HostPorts forwards to the function of that name in cmd/internal/cli.
-func HostPorts(list *[]string, given *bool) pflag.Value { return cli.HostPorts(list, given) }
+// HostPorts forwards to the function of that name in internal/sys/flagset.
+func HostPorts(list *[]string, given *bool) pflag.Value { return flagset.HostPorts(list, given) }
 
 // HumanSize forwards to the function of that name in cmd/internal/cli.
 func HumanSize(n int64) string { return cli.HumanSize(n) }
@@ -86,26 +87,26 @@ func IsTerminal(w io.Writer) bool { return cli.IsTerminal(w) }
 // IsUsage forwards to the function of that name in cmd/internal/cli.
 func IsUsage(err error) bool { return cli.IsUsage(err) }
 
-// LoadSettings forwards to the function of that name in cmd/internal/cli.
+// LoadSettings forwards to the function of that name in internal/sys/flagset.
 func LoadSettings(flags *pflag.FlagSet, getenv func(string) (string, bool)) error {
-	return cli.LoadSettings(flags, getenv)
+	return flagset.LoadSettings(flags, getenv)
 }
 
-// LogLevel forwards to the function of that name in cmd/internal/cli.
-func LogLevel(level *string) pflag.Value { return cli.LogLevel(level) }
+// LogLevel forwards to the function of that name in internal/sys/flagset.
+func LogLevel(level *string) pflag.Value { return flagset.LogLevel(level) }
 
-// Name forwards to the function of that name in cmd/internal/cli.
-func Name(name *string) pflag.Value { return cli.Name(name) }
+// Name forwards to the function of that name in internal/sys/flagset.
+func Name(name *string) pflag.Value { return flagset.Name(name) }
 
-// OptionalHostPort forwards to the function of that name in cmd/internal/cli.
-func OptionalHostPort(text *string) pflag.Value { return cli.OptionalHostPort(text) }
+// OptionalHostPort forwards to the function of that name in internal/sys/flagset.
+func OptionalHostPort(text *string) pflag.Value { return flagset.OptionalHostPort(text) }
 
-// Path forwards to the function of that name in cmd/internal/cli.
-func Path(path *string) pflag.Value { return cli.Path(path) }
+// Path forwards to the function of that name in internal/sys/flagset.
+func Path(path *string) pflag.Value { return flagset.Path(path) }
 
-// ReadSettings forwards to the function of that name in cmd/internal/cli.
+// ReadSettings forwards to the function of that name in internal/sys/flagset.
 func ReadSettings(flags *pflag.FlagSet, getenv func(string) (string, bool)) (emptyFile bool, err error) {
-	return cli.ReadSettings(flags, getenv)
+	return flagset.ReadSettings(flags, getenv)
 }
 
 // Run forwards to the function of that name in cmd/internal/cli.
@@ -119,9 +120,9 @@ func Say(w io.Writer, format string, args ...any) { cli.Say(w, format, args...) 
 // ShowProgress forwards to the function of that name in cmd/internal/cli.
 func ShowProgress(to io.Writer, text func() string) *Progress { return cli.ShowProgress(to, text) }
 
-// Size forwards to the function of that name in cmd/internal/cli.
+// Size forwards to the function of that name in internal/sys/flagset.
 func Size[T int | int64](bytes *T, least, most int64) pflag.Value {
-	return cli.Size(bytes, least, most)
+	return flagset.Size(bytes, least, most)
 }
 
 // Usagef forwards to the function of that name in cmd/internal/cli.

@@ -11,6 +11,7 @@ import (
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -93,7 +94,7 @@ without OLD.`,
 			return c.Print(cmd.OutOrStdout(), r)
 		})
 	cmd.ValidArgsFunction = completeNodes(&c)
-	cmd.Flags().Var(cli.Duration(&limit), "wait", "how long to wait for the new node")
+	cmd.Flags().Var(flagset.Duration(&limit), "wait", "how long to wait for the new node")
 	return cmd
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -39,8 +40,8 @@ their number with --nodes.`,
 			}
 			return c.Print(cmd.OutOrStdout(), r)
 		})
-	cmd.Flags().Var(cli.Count(&nodes, 1, 99), "nodes", "wait until this many new nodes have met (default: those of --join, and at least two)")
-	cmd.Flags().Var(cli.Duration(&limit), "wait", "how long to wait for the nodes")
+	cmd.Flags().Var(flagset.Count(&nodes, 1, 99), "nodes", "wait until this many new nodes have met (default: those of --join, and at least two)")
+	cmd.Flags().Var(flagset.Duration(&limit), "wait", "how long to wait for the nodes")
 	return cmd
 }
 

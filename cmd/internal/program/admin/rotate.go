@@ -10,6 +10,7 @@ import (
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/server"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -66,6 +67,6 @@ for. You can stop and repeat the command.`,
 			}
 			return nil
 		})
-	cmd.Flags().Var(cli.Duration(&limit), "wait", "how long to wait for nodes that do not answer")
+	cmd.Flags().Var(flagset.Duration(&limit), "wait", "how long to wait for nodes that do not answer")
 	return cmd
 }

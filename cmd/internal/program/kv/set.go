@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 )
 
 // maxStdinBytes is 64 MiB: no cluster can be configured to accept a longer value.
@@ -51,7 +52,7 @@ exit code is 1.`,
 					return fmt.Errorf("read the value from stdin: %w", err)
 				}
 				if len(value) > maxStdinBytes {
-					return fmt.Errorf("the value on stdin is longer than %s, the most that a cluster can take", cli.FormatSize(maxStdinBytes))
+					return fmt.Errorf("the value on stdin is longer than %s, the most that a cluster can take", flagset.FormatSize(maxStdinBytes))
 				}
 			}
 			err := sdk.Set(cmd.Context(), args[0], value, options...)
@@ -69,7 +70,7 @@ exit code is 1.`,
 			return err
 		})
 	f := cmd.Flags()
-	f.Var(cli.Duration(&ttl), "ttl", "let the key expire after this time")
+	f.Var(flagset.Duration(&ttl), "ttl", "let the key expire after this time")
 	f.BoolVar(&ifAbsent, "nx", false, "only if the key does not exist")
 	f.BoolVar(&ifPresent, "xx", false, "only if the key exists")
 	f.Var(&revision, "if-revision", "only if nobody has written the key since it had this revision; 0: it does not exist")

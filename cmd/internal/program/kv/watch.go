@@ -17,6 +17,7 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 )
 
 // watcher is one run of "raftcask watch".
@@ -46,7 +47,7 @@ waits for it. If it fails, that is reported, and the watch goes on.`, w.run)
 	cmd.Args, cmd.ValidArgsFunction = cobra.ArbitraryArgs, completeKeys(&w.Connection)
 	f := cmd.Flags()
 	f.StringArrayVar(&w.keys, "key", nil, "watch this whole `key`; may be repeated")
-	f.Var(cli.Name(&w.after), "after", "begin after this `cursor` or revision instead of now")
+	f.Var(flagset.Name(&w.after), "after", "begin after this `cursor` or revision instead of now")
 	f.BoolVar(&w.existing, "existing", false, "begin with the keys that exist, and list them again if the watch falls too far behind")
 	f.BoolVar(&w.noValues, "no-values", false, "leave the values out")
 	f.StringVar(&w.exec, "exec", "", "shell `command` to run instead of printing")

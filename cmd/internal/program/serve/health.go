@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 )
 
 // maxProbeBytes limits the header and the text of a probe's answer. A node sends far less.
@@ -46,10 +47,10 @@ sends no secret, so it does not verify the node's certificate.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context(), cmd.OutOrStdout()) },
 	}
 	f := cmd.Flags()
-	f.Var(cli.HostPort(&o.addr), "http-addr", "the node's HTTP port (default: as for serve)")
-	f.StringVar(&o.config, cli.ConfigFlag, "", "YAML `file` with the settings of serve")
+	f.Var(flagset.HostPort(&o.addr), "http-addr", "the node's HTTP port (default: as for serve)")
+	f.StringVar(&o.config, flagset.ConfigFlag, "", "YAML `file` with the settings of serve")
 	f.BoolVar(&o.live, "live", false, "ask only whether the process is sound (/livez); it need not have a leader")
-	f.Var(cli.Duration(&o.timeout), "timeout", "how long to wait for the answer")
+	f.Var(flagset.Duration(&o.timeout), "timeout", "how long to wait for the answer")
 	return cmd
 }
 
@@ -93,11 +94,11 @@ func (o healthOptions) address() (string, error) {
 		flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 		serve.register(flags)
 		if o.config != "" {
-			if err := flags.Set(cli.ConfigFlag, o.config); err != nil {
+			if err := flags.Set(flagset.ConfigFlag, o.config); err != nil {
 				return "", cli.Usagef("%v", err)
 			}
 		}
-		if err := cli.LoadSettings(flags, os.LookupEnv); err != nil {
+		if err := flagset.LoadSettings(flags, os.LookupEnv); err != nil {
 			return "", err
 		}
 		addr = serve.HTTP.Bind

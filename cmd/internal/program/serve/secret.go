@@ -5,8 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/server"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 	"github.com/raftcask/raftcask/transport"
 )
 
@@ -34,6 +34,6 @@ data directories; --data prints it, for the configuration and for new nodes.`,
 			return err
 		},
 	}
-	cmd.Flags().Var(cli.Path(&data), "data", "print the secret that \"rotate-secret\" has saved in this data `directory` of a node")
+	cmd.Flags().Var(flagset.Path(&data), "data", "print the secret that \"rotate-secret\" has saved in this data `directory` of a node")
 	return cmd
 }

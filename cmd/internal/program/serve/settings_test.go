@@ -19,6 +19,7 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/cask"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/sys/certs/certtest"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 )
 
 // serveFlags returns the options of serve that follow from a command line, an environment and a
@@ -38,7 +39,7 @@ func serveFlags(t *testing.T, args []string, env map[string]string, file string)
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
-	err := cli.LoadSettings(flags, func(name string) (string, bool) { v, ok := env[name]; return v, ok })
+	err := flagset.LoadSettings(flags, func(name string) (string, bool) { v, ok := env[name]; return v, ok })
 	if err == nil {
 		err = o.complete(flags)
 	}
@@ -71,7 +72,7 @@ func TestEveryFlagIsAKeyAndAVariable(t *testing.T) {
 	probe.register(flags)
 	port := 5000
 	flags.VisitAll(func(f *pflag.Flag) {
-		if f.Name == cli.ConfigFlag {
+		if f.Name == flagset.ConfigFlag {
 			return
 		}
 		value, ok := values[f.Name]
@@ -91,7 +92,7 @@ func TestEveryFlagIsAKeyAndAVariable(t *testing.T) {
 				}
 				env = map[string]string{"RAFTCASK_CONFIG": path}
 			}
-			err := cli.LoadSettings(flags, func(name string) (string, bool) { v, ok := env[name]; return v, ok })
+			err := flagset.LoadSettings(flags, func(name string) (string, bool) { v, ok := env[name]; return v, ok })
 			if err != nil || flags.Lookup(f.Name).Value.String() != value {
 				t.Errorf("%s from the %s: got %q, %v, want %q", f.Name, where, flags.Lookup(f.Name).Value, err, value)
 			}

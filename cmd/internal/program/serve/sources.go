@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 	"github.com/raftcask/raftcask/internal/sys/input"
 	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
@@ -18,7 +19,7 @@ func (o *serveOptions) noteSources(flags *pflag.FlagSet) {
 	o.Sources.File, o.Sources.PasswordFile = o.config, o.password.Path
 	inFile := o.fileAlone()
 	flags.VisitAll(func(f *pflag.Flag) {
-		if !f.Changed || f.Name == cli.ConfigFlag {
+		if !f.Changed || f.Name == flagset.ConfigFlag {
 			return
 		}
 		o.Sources.Given = append(o.Sources.Given, f.Name)
@@ -48,8 +49,8 @@ func (o *serveOptions) fileAlone() *pflag.FlagSet {
 		return flags
 	}
 	new(serveOptions).register(flags)
-	_ = flags.Set(cli.ConfigFlag, o.config) // it has passed before
-	if err := cli.LoadSettings(flags, func(string) (string, bool) { return "", false }); err != nil {
+	_ = flags.Set(flagset.ConfigFlag, o.config) // it has passed before
+	if err := flagset.LoadSettings(flags, func(string) (string, bool) { return "", false }); err != nil {
 		o.ignore(err.Error()+"; a flag or a variable overrides it", "Correct the line, or take it out.")
 	}
 	return flags

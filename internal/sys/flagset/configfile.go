@@ -1,4 +1,4 @@
-package cli
+package flagset
 
 import (
 	"errors"
@@ -97,7 +97,7 @@ func loadKey(flags *pflag.FlagSet, key string, value *yaml.Node) error {
 	if !isSetting(f) || key == ConfigFlag {
 		return unknownKey(flags, key)
 	}
-	several := f.Value.Type() == listKind
+	several := f.Value.Type() == ListKind
 	var list []string
 	var err error
 	if value.Alias != nil {
@@ -131,7 +131,8 @@ func unknownKey(flags *pflag.FlagSet, key string) error {
 	case key == "password" || key == "secret":
 		return fmt.Errorf("unknown key %q: put it into a file of its own, and name that file in %s-file", key, key)
 	}
-	if near := nearestFlag(flags, key); near != ConfigFlag && isSetting(flags.Lookup(near)) {
+	// People follow suggestions without reading them, and one setting replaces a user.
+	if near := Nearest(flags, key); near != ConfigFlag && near != "reset-default-user" && isSetting(flags.Lookup(near)) {
 		return fmt.Errorf("unknown key %q: did you mean %q?", key, near)
 	}
 	return fmt.Errorf("unknown key %q: %s", key, keys)

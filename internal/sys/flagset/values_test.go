@@ -1,9 +1,10 @@
-package cli
+package flagset
 
 import (
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/sys/bytesize"
 	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
@@ -25,7 +26,7 @@ func TestValues(t *testing.T) {
 		}
 	}
 	for n, want := range map[int64]string{0: "0 B", 999: "999 B", 1536: "1.5 KiB", 128561152: "123 MiB", 5 << 30: "5.0 GiB"} {
-		if got := HumanSize(n); got != want {
+		if got := bytesize.Human(n); got != want {
 			t.Errorf("%d: got %q, want %q", n, got, want)
 		}
 	}

@@ -1,4 +1,9 @@
-package cli
+// Package flagset has the values of flags, which check their text when they are set. It also sets
+// flags from the environment and from a YAML file.
+//
+//	flags.Var(flagset.Size(&limit, 1<<10, 1<<30), "max-value-bytes", "longest value")
+//	err := flagset.LoadSettings(flags, os.LookupEnv)
+package flagset
 
 import (
 	"cmp"
@@ -12,7 +17,6 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/raftcask/raftcask/internal/sys/bytesize"
 	"github.com/raftcask/raftcask/internal/sys/input"
 	"github.com/raftcask/raftcask/internal/sys/network"
 )
@@ -24,6 +28,11 @@ type value[T any] struct {
 	kind   string // as the help shows it
 	parse  func(text string) (T, error)
 	format func(T) string
+}
+
+// New returns a value that parse sets. The help shows kind.
+func New[T any](to *T, kind string, parse func(text string) (T, error), format func(T) string) pflag.Value {
+	return value[T]{to, kind, parse, format}
 }
 
 func (v value[T]) String() string { return v.format(*v.to) }
@@ -81,8 +90,8 @@ func optionalHostPort(text *string, defaultPort string) pflag.Value {
 	}, asItIs}
 }
 
-// listKind is the type of the flags that take several values.
-const listKind = "host:port,..."
+// ListKind is the type of the flags that take several values.
+const ListKind = "host:port,..."
 
 // HostPorts is a list of addresses to dial, separated by commas or given repeatedly. The first
 // value replaces the default, and sets *given. Further values are added to the list. A host alone
@@ -92,7 +101,7 @@ func HostPorts(list *[]string, given *bool) pflag.Value {
 	if !optional {
 		port = portOf((*list)[0])
 	}
-	return value[[]string]{list, listKind, func(text string) ([]string, error) {
+	return value[[]string]{list, ListKind, func(text string) ([]string, error) {
 		parsed, err := input.Remotes(text, port)
 		switch {
 		case err != nil:
@@ -128,8 +137,8 @@ func (b boolean) Set(text string) error {
 	return b.Value.Set(strconv.FormatBool(on))
 }
 
-// widenSwitch makes f a boolean if it is a switch.
-func widenSwitch(f *pflag.Flag) {
+// WidenSwitch makes f a boolean if it is a switch.
+func WidenSwitch(f *pflag.Flag) {
 	if _, done := f.Value.(boolean); !done && f.Value.Type() == "bool" {
 		f.Value = boolean{f.Value}
 	}
@@ -180,8 +189,8 @@ func ParseDuration(text string) (time.Duration, error) {
 	return time.ParseDuration(text)
 }
 
-// Choice is one of a few words, in upper or lower case. Its Type method lists them, and the
-// function complete offers them to the shell.
+// Choice is one of a few words, in upper or lower case. Its Type method lists them, so that a
+// shell can complete them.
 func Choice(text *string, choices ...string) pflag.Value {
 	return value[string]{text, strings.Join(choices, "|"), func(text string) (string, error) {
 		i := slices.IndexFunc(choices, func(choice string) bool { return strings.EqualFold(choice, input.Trim(text)) })
@@ -222,6 +231,3 @@ func FormatSize(n int64) string {
 	}
 	return strconv.FormatInt(n, 10) + "B"
 }
-
-// HumanSize returns n rounded to about three digits.
-func HumanSize(n int64) string { return bytesize.Human(n) }

@@ -1,4 +1,4 @@
-package cli
+package flagset
 
 import (
 	"errors"
@@ -25,6 +25,13 @@ const ConfigFlag = "config"
 // file or a variable, it would end a service with exit code 0.
 const CheckFlag = "check"
 
+// These variables contain the secret and the password, for users who do not keep them in files. No
+// flag contains them, because everybody on the machine can read a command line.
+const (
+	SecretVariable   = "RAFTCASK_SECRET"
+	PasswordVariable = "RAFTCASK_PASSWORD"
+)
+
 // LoadSettings sets the flags that are not on the command line. It takes each value from the
 // environment, or else from the file. A mistake is a usage error that names its place.
 func LoadSettings(flags *pflag.FlagSet, getenv func(string) (string, bool)) error {
@@ -35,7 +42,7 @@ func LoadSettings(flags *pflag.FlagSet, getenv func(string) (string, bool)) erro
 // ReadSettings is like LoadSettings, and also reports whether a file without any settings was
 // named.
 func ReadSettings(flags *pflag.FlagSet, getenv func(string) (string, bool)) (emptyFile bool, err error) {
-	if err := loadEnvironment(flags, getenv); err != nil {
+	if err := LoadEnvironment(flags, getenv); err != nil {
 		return false, err
 	}
 	path, err := flags.GetString(ConfigFlag)
@@ -47,17 +54,18 @@ func ReadSettings(flags *pflag.FlagSet, getenv func(string) (string, bool)) (emp
 
 func isSetting(f *pflag.Flag) bool { return f != nil && f.Name != "help" && f.Name != CheckFlag }
 
-func loadEnvironment(flags *pflag.FlagSet, getenv func(string) (string, bool)) error {
+// LoadEnvironment sets the flags that are still unset from their variables.
+func LoadEnvironment(flags *pflag.FlagSet, getenv func(string) (string, bool)) error {
 	var failed error
 	flags.VisitAll(func(f *pflag.Flag) {
-		name := variable(f.Name)
+		name := Variable(f.Name)
 		text, found := getenv(name)
 		if f.Changed || !found || !isSetting(f) || failed != nil {
 			return
 		}
 		// Templates leave variables empty. That means "not set", unless "" is a value of the flag.
 		empty := input.Trim(text) == ""
-		if empty && f.Value.Type() == listKind {
+		if empty && f.Value.Type() == ListKind {
 			return
 		}
 		if err := set(f, text); err != nil && !empty {
@@ -67,9 +75,9 @@ func loadEnvironment(flags *pflag.FlagSet, getenv func(string) (string, bool)) e
 	return failed
 }
 
-// variable returns the name of the environment variable for a flag. Variables that match no flag
+// Variable returns the name of the environment variable for a flag. Variables that match no flag
 // are ignored, because Kubernetes adds others such as RAFTCASK_SERVICE_HOST.
-func variable(flag string) string {
+func Variable(flag string) string {
 	return "RAFTCASK_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
@@ -79,7 +87,7 @@ func set(f *pflag.Flag, text string) error {
 	if len(text) > input.MaxValueBytes {
 		return errors.New("is longer than 64 KiB")
 	}
-	widenSwitch(f)
+	WidenSwitch(f)
 	if err := f.Value.Set(text); err != nil {
 		return err
 	}
