@@ -3,6 +3,7 @@ package bitcask
 import (
 	"math"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -66,6 +67,20 @@ func (s *Store) Lookup(key []byte) (Item, bool) {
 		return Item{}, false
 	}
 	return itemOf(seg, key, it), true
+}
+
+// Prefetch tells the store that these keys will be read next, so that the processor can fetch their
+// memory at the same time. It helps with about 16 keys at once, and never waits for the disk.
+func (s *Store) Prefetch(keys [][]byte) {
+	l := s.visible.readers.enter()
+	defer l.leave()
+	now := s.visible.published.Load()
+	if now.segments == nil {
+		return
+	}
+	for part := range slices.Chunk(keys, keydir.PrefetchKeys) {
+		now.keys.PrefetchAhead(len(part), func(i int) []byte { return part[i] }, now.prefetch)
+	}
 }
 
 // itemOf converts the keydir's entry for a key whose record is in seg.

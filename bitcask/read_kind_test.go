@@ -65,7 +65,7 @@ func TestScanRangeAndFoldShowALongBitmapAsItsValue(t *testing.T) {
 	o.Ordered = true
 	s := mustOpen(t, o)
 	want := strings.Repeat("v", tree.PieceBytes+1)
-	pieces := tree.Open(nodeWriter{t: t, s: s}, 0, nil)
+	pieces := tree.Open(nodeWriter{t: t, s: s}, nil)
 	tree.Cut(pieces, []byte(want))
 	writeKind(t, s, "bits", string(pieces.Save()), 0, keyspace.Pieces)
 

@@ -18,6 +18,7 @@ package command
 // a change.
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -25,6 +26,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/data/foresight"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/headroom"
 )
 
@@ -100,7 +103,11 @@ func (w *Watched) changed(tx Tx) bool {
 // nothing was applied.
 func TransactionCall(watched []Watched, calls []Call) Call {
 	header := binary.AppendUvarint(nil, uint64(len(watched)))
-	args := make([][]byte, 2, 2+len(watched)+4*len(calls))
+	total := 2 + len(watched)
+	for i := range calls {
+		total += len(calls[i].Args)
+	}
+	args := make([][]byte, 2, total)
 	for i := range watched {
 		mark := watched[i].Index << 1
 		if watched[i].Existed {
@@ -146,10 +153,15 @@ func parseTransaction(args [][]byte) (watched []Watched, calls []Call, err error
 	n := d.count(1)
 	calls = make([]Call, 0, min(n, len(rest)))
 	for range n {
-		call, err := newCall(take(d.uvarint()))
+		args := take(d.uvarint())
 		if d.err != nil {
 			break
 		}
+		if last := len(calls) - 1; last >= 0 && calls[last].isNamedAs(args) {
+			calls = append(calls, Call{Spec: calls[last].Spec, Args: args})
+			continue
+		}
+		call, err := newCall(args)
 		if err == nil && (!call.Spec.Class.Data() || call.Spec == transaction || call.Spec == watch) {
 			err = errors.New(call.Spec.Name + " is no command on data")
 		}
@@ -162,6 +174,12 @@ func parseTransaction(args [][]byte) (watched []Watched, calls []Call, err error
 		d.fail(fmt.Errorf("%d arguments too many", len(rest)))
 	}
 	return watched, calls, d.end()
+}
+
+// isNamedAs reports whether args are another call of the same command, so that nobody needs to look
+// it up. It says no to a subcommand, and to a name that carries more.
+func (c *Call) isNamedAs(args [][]byte) bool {
+	return len(args) == len(c.Args) && bytes.Equal(args[0], c.Args[0]) && len(args[0]) == len(c.Spec.Name) && c.Spec.Subs == nil
 }
 
 func runTransaction(tx Tx, scripts Interpreter, args [][]byte) Reply {
@@ -178,10 +196,16 @@ func runTransaction(tx Tx, scripts Interpreter, args [][]byte) Reply {
 		claimOf(tx).Raise(headroom.Tolerated)
 	}
 	replies := make([]Reply, len(calls))
-	b := boundTransaction(tx)
+	b, ahead := boundTransaction(tx), lookAhead{planner: plannerOf(tx)}
+	b.writes = min(len(calls), expectedWrites)
 	tx.Try(func() (keep bool) {
-		for i := range calls {
-			tx.Try(func() bool { replies[i] = calls[i].Run(b, scripts); return true })
+		var i int
+		run := func() bool { replies[i] = calls[i].Run(b, scripts); return true }
+		for i = range calls {
+			if i%foresight.Keys == 0 {
+				ahead.prefetch(calls[i:])
+			}
+			tx.Try(run)
 			b.addReply(&replies[i])
 			if b.refusal != nil {
 				return false
@@ -193,6 +217,32 @@ func runTransaction(tx Tx, scripts Interpreter, args [][]byte) Reply {
 		return *b.refusal
 	}
 	return Array(replies...)
+}
+
+func plannerOf(tx Tx) foresight.Planner {
+	carrier, _ := as[foresight.Carrier](tx)
+	return foresight.Of(carrier)
+}
+
+// lookAhead lets the waits for memory overlap, which are a fifth of what a wide transaction costs.
+type lookAhead struct {
+	planner foresight.Planner // may be nil
+	keys    [][]byte
+}
+
+// prefetch announces the first key of each of the next calls, unless only a few calls are left.
+func (l *lookAhead) prefetch(calls []Call) {
+	if l.planner == nil || len(calls) < foresight.Keys {
+		return
+	}
+	l.keys = l.keys[:0]
+	for i := range calls[:foresight.Keys] {
+		c := &calls[i]
+		if at := c.Spec.FirstKey; at > 0 && at < len(c.Args) {
+			l.keys = append(l.keys, keyspace.InDatabase(c.DB, c.Args[at]))
+		}
+	}
+	l.planner.Prefetch(l.keys)
 }
 
 // mayFill reports whether Redis would refuse a call, or might, at its limit on memory.
@@ -207,6 +257,10 @@ const (
 	maxTransactionBytes = 64 << 20
 	// changeOverhead is the most that a change takes in the log besides its key and value.
 	changeOverhead = 20
+	// expectedWrites limits the room that a transaction makes in advance, in keys.
+	expectedWrites = 2048
+	// endless is the limit of a transaction whose time the node limits.
+	endless = time.Duration(math.MaxInt64 / 2)
 )
 
 // Bounded is the Tx of several commands that run as one. If they exceed a limit, Refusal returns an
@@ -219,11 +273,10 @@ type Bounded struct {
 	deadline         time.Time
 	written, replied int
 	refusal          *Reply
-	level            int // see levelOf; 0 until it is read
-	// longest has the longest value that Write has got for each key. It is a pointer, because
-	// released programs may compare a Bounded.
-	longest *map[string]int
-	grown   *grownCollections // nil until a long command has added to a collection
+	level            int               // see levelOf; 0 until it is read
+	writes           int               // how many keys it probably writes, if it writes at all
+	longest          *longestValues    // a pointer, because released programs may compare a Bounded
+	grown            *grownCollections // nil until a long command has added to a collection
 }
 
 // Bound limits a transaction or a script. The second argument is "transaction" or "script", for the
@@ -237,7 +290,7 @@ func boundTransaction(tx Tx) *Bounded {
 	if Whole(tx).Timing() == Untimed {
 		return Bound(tx, "transaction", untimedTransactionTime)
 	}
-	return Bound(tx, "transaction", math.MaxInt64/2)
+	return Bound(tx, "transaction", endless)
 }
 
 var _ WholeTx = (*Bounded)(nil)
@@ -264,7 +317,7 @@ func (b *Bounded) checkTime() {
 	if Whole(b.Tx).Spend(1) {
 		b.refuse("was interrupted")
 	}
-	if time.Now().After(b.deadline) {
+	if b.limit != endless && time.Now().After(b.deadline) {
 		b.refuse("took longer than the limit of %v", b.limit)
 	}
 }

@@ -6,6 +6,7 @@ package command
 import (
 	"errors"
 	"fmt"
+	"hash/maphash"
 
 	"github.com/raftcask/raftcask/command/internal/members"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
@@ -58,7 +59,7 @@ func replaceCollection(tx Tx, key []byte, kind keyspace.Kind) *collection {
 
 func newCollection(tx Tx, key []byte, kind keyspace.Kind, head []byte) *collection {
 	c := &collection{tx: tx, key: key, kind: kind}
-	c.Tree = Whole(tx).NodeCache().Open((*nodes)(c), uint16(KeySlot(key)), head)
+	c.Tree = Whole(tx).NodeCache().Open((*nodes)(c), head)
 	return c
 }
 
@@ -129,9 +130,10 @@ func (b *Bounded) Write(key, value []byte, expireAt int64, kind keyspace.Kind) e
 // write the head of their list a thousand times, but only the last version is logged.
 func (b *Bounded) writeOnce(key []byte, valueLen int) error {
 	if b.longest == nil {
-		b.longest = &map[string]int{}
+		b.longest = &longestValues{seed: maphash.MakeSeed(), bytes: make(map[uint64]int, b.writes)}
 	}
-	before, again := (*b.longest)[string(key)]
+	hash := maphash.Bytes(b.longest.seed, key)
+	before, again := b.longest.bytes[hash]
 	if again && valueLen <= before {
 		return nil
 	}
@@ -142,8 +144,14 @@ func (b *Bounded) writeOnce(key []byte, valueLen int) error {
 	if err := b.write(n); err != nil {
 		return err
 	}
-	(*b.longest)[string(key)] = valueLen
+	b.longest.bytes[hash] = valueLen
 	return nil
+}
+
+// longestValues has the longest value that Bounded.Write has got for each key, by the key's hash.
+type longestValues struct {
+	seed  maphash.Seed
+	bytes map[uint64]int
 }
 
 // noteGrowth tells tx that the command needs more space, so that a full disk refuses it.
@@ -154,6 +162,10 @@ func holdMoment(tx Tx) { Whole(tx).HoldMoment() }
 
 // nodes is the tree.Store of a collection.
 type nodes collection
+
+var _ tree.Slotted = (*nodes)(nil)
+
+func (n *nodes) Slot() uint16 { return uint16(KeySlot(n.key)) }
 
 func (n *nodes) Read(key []byte) []byte {
 	if n.reads++; n.reads%256 == 0 { // a transaction or a script must not walk on after its time

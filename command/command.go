@@ -194,8 +194,8 @@ func (c *Call) Run(tx Tx, scripts Interpreter) (reply Reply) {
 	}()
 	if len(c.Args) > manyArgs && c.ticket == nil && c.writer == 0 {
 		spendSteps(tx, len(c.Args)) // a million members are added without a call of tx
-		if wide, ok := as[interface{ NoteWidth(args int) }](tx); ok && (c.Spec == transaction || c.Spec.Script && whole.Bounds() == nil) {
-			wide.NoteWidth(len(c.Args))
+		if planner := plannerOf(tx); planner != nil && (c.Spec == transaction || c.Spec.Script && whole.Bounds() == nil) {
+			planner.NoteWidth(len(c.Args))
 		}
 	}
 	if c.Spec.Is(takenWhenFull) && whole.Bounds() == nil {

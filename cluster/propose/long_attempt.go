@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/foresight"
 	"github.com/raftcask/raftcask/internal/data/tree"
 	"github.com/raftcask/raftcask/internal/data/wayback"
 	"github.com/raftcask/raftcask/internal/sys/headroom"
@@ -76,7 +77,8 @@ func (tx *Tx) Attempt(fn func()) (v AttemptResult) {
 	a := &tx.attempt
 	*a = attempt{active: true, nextLook: freeSteps, firstBytes: tx.entry.bytes()}
 	first := len(tx.entry.effects)
-	tx.attempted, tx.listener = true, wayback.Listen((*hearing)(tx))
+	tx.attempted = true
+	tx.listener, tx.planner = wayback.Listen((*hearing)(tx)), foresight.Hold((*planning)(tx))
 	tx.interruptibly(fn)
 	a.active = false
 	if tx.lacksHeadroom() {
@@ -189,8 +191,16 @@ func (tx *Tx) mustStop() bool {
 	return now.After(a.stopAt.Add(time.Duration(earned)*partTime)) || a.steps > a.maxSteps+int64(earned)*partSteps
 }
 
-// NoteWidth tells that the command is a transaction or a script with so many arguments.
-func (tx *Tx) NoteWidth(args int) { tx.attempt.width = min(args, maxParts) }
+// planning is a Tx as a foresight.Planner. It keeps the methods out of the released type.
+type planning Tx
+
+func (p *planning) NoteWidth(args int) { p.attempt.width = min(args, maxParts) }
+
+func (p *planning) Prefetch(keys [][]byte) {
+	if store, ok := (*Tx)(p).engine().(interface{ Prefetch(keys [][]byte) }); ok {
+		store.Prefetch(keys)
+	}
+}
 
 // lacksHeadroom reports whether the node has too little memory for the command. That aborts a long
 // command. Any other is taken back, and gets its second chance as a long one.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/foresight"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
 	"github.com/raftcask/raftcask/internal/data/note"
@@ -48,6 +49,7 @@ type Tx struct {
 	scanned  map[string]struct{} // keys that Scan leaves out when it walks through the engine (see scanPending); nil before the first walk
 	sorted   sortedEffects       // only in a long command
 	floor    int                 // the number of effects when the innermost Try began
+	tries    int                 // the calls of Try that have not ended
 
 	own        *freezer      // the store, if this is the transaction of a long command
 	beside     *long         // otherwise, the long command that is running; may be nil
@@ -69,12 +71,14 @@ type Tx struct {
 
 	awaitsLevel bool // this operation needs a feature level that is about to be reached
 	listener         // see hearing
+	planner          // see planning
 }
 
 // These keep the names of the embedded fields unexported.
 type (
 	holder   = headroom.Holder
 	listener = wayback.Listener
+	planner  = foresight.Holder
 )
 
 // beginOp forgets the last operation.
@@ -82,6 +86,7 @@ func (tx *Tx) beginOp() {
 	tx.before, tx.stages, tx.awaitsLevel = original{}, false, false
 	tx.attempted, tx.memory.judged, tx.claim.Rank = false, false, headroom.Ordinary
 	tx.err, tx.refusal, tx.scanned, tx.renewals, tx.floor = nil, nil, nil, nil, 0
+	tx.tries = 0 // a panic may have left a Try
 	tx.grows, tx.cleared, tx.wrote, tx.admitted, tx.expiring = false, false, false, false, false
 }
 
@@ -332,7 +337,13 @@ func (tx *Tx) scanPending(fn func(key []byte, m command.Meta)) {
 // Try runs fn as a part of the operation. If a Put or Delete in fn fails, or if fn returns false,
 // the effects of this part are taken back.
 func (tx *Tx) Try(fn func() (keep bool)) {
-	outer, wrote, mark, began, walked := tx.err, tx.wrote, tx.overlay.mark(), time.Now(), tx.scanned != nil
+	outer, wrote, mark, walked := tx.err, tx.wrote, tx.overlay.mark(), tx.scanned != nil
+	var began time.Time
+	tries := tx.tries
+	if tries == 0 { // its time contains that of the inner ones
+		began = time.Now()
+	}
+	tx.tries++
 	floor := tx.floor
 	tx.err, tx.wrote, tx.floor = nil, false, len(tx.entry.effects)
 	if !fn() || tx.err != nil {
@@ -347,7 +358,8 @@ func (tx *Tx) Try(fn func() (keep bool)) {
 	if tx.own != nil && !tx.cleared {
 		tx.overlay.compact(mark, floor)
 	}
-	if time.Since(began) > slowPart {
+	tx.tries = tries
+	if tries == 0 && time.Since(began) > slowPart {
 		tx.entry.closed = true
 	}
 }

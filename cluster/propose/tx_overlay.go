@@ -315,12 +315,7 @@ func (o *overlay) purge(applied *entry) {
 		o.dropped[0] = dropped{}
 		o.dropped = o.dropped[1:]
 	}
-	for i := range applied.effects {
-		key := applied.effects[i].key
-		if p, ok := o.keys[key]; ok && p.entry == applied {
-			delete(o.keys, key)
-		}
-	}
+	o.dropKeysOf(applied)
 	if o.cleared == applied {
 		o.cleared = nil
 	}
@@ -330,6 +325,34 @@ func (o *overlay) purge(applied *entry) {
 	if len(o.keys) == 0 && o.peak > maxIdleOverlay {
 		o.keys, o.peak = map[string]place{}, 0 // a map never shrinks
 	}
+}
+
+func (o *overlay) dropKeysOf(applied *entry) {
+	if o.hasOnly(applied) {
+		clear(o.keys)
+		return
+	}
+	for i := range applied.effects {
+		key := applied.effects[i].key
+		if p, ok := o.keys[key]; ok && p.entry == applied {
+			delete(o.keys, key)
+		}
+	}
+}
+
+// hasOnly reports whether all keys are those of one entry. It says no if the entry is so small that
+// looking its keys up is quicker than walking the map.
+func (o *overlay) hasOnly(e *entry) bool {
+	const walksPerLookup = 4
+	if len(o.keys) > len(e.effects) || len(e.effects)*walksPerLookup < o.peak {
+		return false
+	}
+	for _, p := range o.keys {
+		if p.entry != e {
+			return false
+		}
+	}
+	return true
 }
 
 // maxIdleOverlay: if the map has held more keys than this, it is replaced when it is empty.

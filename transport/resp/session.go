@@ -57,12 +57,13 @@ type session struct {
 	wantsFarewell bool      // the client accepts the farewell at any time; see leave
 	leaveBy       time.Time // not zero: the server closes; see leave
 
-	mode      dispatch.Mode
-	tx        transaction
-	collected int  // bytes of the replies that EXEC has collected so far
-	nowhere   bool // SELECT was refused
-	mute      bool // the client wants no replies
-	skip      int  // how many replies the client does not want
+	mode       dispatch.Mode
+	tx         transaction
+	lastQueued int  // the commands of the last transaction; the next one probably has as many
+	collected  int  // bytes of the replies that EXEC has collected so far
+	nowhere    bool // SELECT was refused
+	mute       bool // the client wants no replies
+	skip       int  // how many replies the client does not want
 
 	monitor   *dispatch.Request // the client has sent MONITOR; its next command ends the session
 	caching   caching
@@ -468,9 +469,11 @@ func isHTTP(name []byte) bool { return command.IsWord(name, "POST") || command.I
 func (c *session) reply(r command.Reply) { c.replyIn(r, 0) }
 
 // replyIn adds a reply, and changes the version of the protocol from that reply on.
-func (c *session) replyIn(r command.Reply, proto int) {
-	c.batch.order = append(c.batch.order, &direct{reply: r, proto: proto})
-	c.batch.bytes += dispatch.Footprint(&r)
+func (c *session) replyIn(r command.Reply, proto int) { c.add(&direct{reply: r, proto: proto}) }
+
+func (c *session) add(d *direct) {
+	c.batch.order = append(c.batch.order, d)
+	c.batch.bytes += dispatch.Footprint(&d.reply)
 	c.weigh(0)
 }
 

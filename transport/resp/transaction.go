@@ -105,10 +105,19 @@ func (c *session) queue(r dispatch.Request) {
 			c.refuse(tooLarge(c.srv.cfg.MaxCommandBytes))
 			return
 		}
+		if n := len(c.tx.queued); n == cap(c.tx.queued) { // append would add only a quarter to a long one
+			c.tx.queued = slices.Grow(c.tx.queued, max(n, c.lastQueued-n))
+		}
 		c.tx.queued = append(c.tx.queued, r)
 	}
-	c.reply(command.Simple("QUEUED"))
+	c.add(queuedReply)
 }
+
+// queuedReply is shared by all sessions, and never changes.
+var queuedReply = &direct{reply: command.Simple("QUEUED")}
+
+// expectedQueued limits the room that a transaction gets because the one before it was wide.
+const expectedQueued = 2048
 
 // transact answers MULTI, EXEC, DISCARD, WATCH and UNWATCH.
 func (c *session) transact(r dispatch.Request) {
@@ -138,6 +147,7 @@ func (c *session) transact(r dispatch.Request) {
 		c.reply(command.OK())
 	default:
 		tx := c.tx
+		c.lastQueued = min(len(tx.queued), expectedQueued)
 		c.useDB(tx.db)
 		c.execute(r, &tx)
 		c.tx = transaction{}

@@ -19,16 +19,25 @@ const (
 
 // Prefetch prepares for lookups or changes of n keys, which key(0) to key(n-1) return.
 func (d *Keydir) Prefetch(n int, key func(i int) []byte) {
+	d.PrefetchAhead(n, key, nil)
+}
+
+// PrefetchAhead is Prefetch for a caller that will read the records from disk; see GetAhead.
+func (d *Keydir) PrefetchAhead(n int, key func(i int) []byte, ahead func(segment, offset uint32)) {
 	var hashes [PrefetchKeys]uint64
 	for i := range n {
 		hashes[i] = d.hash(key(i))
 	}
-	d.PrefetchHashes(hashes[:n], 0)
+	d.prefetchHashes(hashes[:n], 0, ahead)
 }
 
 // PrefetchHashes is Prefetch for keys whose hashes are known. If the caller knows that the keys are
 // long, it passes about how many more bytes than usual they have.
 func (d *Keydir) PrefetchHashes(hashes []uint64, moreBytes int) {
+	d.prefetchHashes(hashes, moreBytes, nil)
+}
+
+func (d *Keydir) prefetchHashes(hashes []uint64, moreBytes int, ahead func(segment, offset uint32)) {
 	for _, h := range hashes {
 		d.prefetchHome(h)
 	}
@@ -38,6 +47,9 @@ func (d *Keydir) PrefetchHashes(hashes []uint64, moreBytes int) {
 		if at := s.candidate(h); at != nil {
 			r := s.holding.record(at)
 			prefetch.Slice(r[:min(len(r), prefetchBytes+moreBytes)])
+			if ahead != nil {
+				ahead(at.segment, at.offset)
+			}
 		}
 		s.mu.RUnlock()
 	}

@@ -26,6 +26,9 @@ const (
 	maxLeftNodes = 16
 	// maxSpareEntries limits the size of a node whose memory is used again.
 	maxSpareEntries = 256
+	// restingTrees are released before the memory of one is used again. Until then, a use of a
+	// released Tree panics.
+	restingTrees = 64
 )
 
 // Cache keeps decoded nodes from one command to the next. It finds a node by its encoded entries,
@@ -42,18 +45,31 @@ type Cache struct {
 	seed  maphash.Seed
 	slots []*node // by the hash of node.encoded; nil until a Tree is opened
 	lent  []*Tree // opened since the last Release
+
+	released []*Tree // a ring, whose oldest is at next; nil in a brief Cache
+	next     int
 }
 
 // Open is like the function Open. The Tree may be used until Release.
-func (c *Cache) Open(store Store, slot uint16, head []byte) *Tree {
+func (c *Cache) Open(store Store, head []byte) *Tree {
 	if c == nil || head == nil || len(c.lent) == maxLentTrees {
-		return Open(store, slot, head)
+		return Open(store, head)
 	}
 	if c.slots == nil && !c.Brief {
 		c.seed, c.slots = maphash.MakeSeed(), make([]*node, leafSlots+innerSlots)
+		c.released = make([]*Tree, restingTrees)
 	}
-	t := open(store, slot, head, c)
+	t := c.spareTree().open(store, head, c)
 	c.lent = append(c.lent, t)
+	return t
+}
+
+func (c *Cache) spareTree() *Tree {
+	if c.released == nil || c.released[c.next] == nil {
+		return new(Tree)
+	}
+	t := c.released[c.next]
+	c.released[c.next] = nil
 	return t
 }
 
@@ -67,7 +83,12 @@ func (c *Cache) Release() {
 		if !t.unsaved {
 			c.keep(t.root, maxLeftNodes)
 		}
-		t.root = nil // a later use must panic, and not change what the Cache has
+		clear(t.path[:cap(t.path)])
+		*t = Tree{count: t.count, path: t.path} // a later use must panic, and not change what the Cache has
+		if c.released != nil {
+			c.released[c.next] = t
+			c.next = (c.next + 1) % restingTrees
+		}
 	}
 	c.lent = slices.Delete(c.lent, 0, len(c.lent))
 }

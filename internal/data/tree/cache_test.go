@@ -14,7 +14,7 @@ import (
 // through runs fn as one command on a tree from the cache. It saves the tree if fn returns true.
 func (m *memory) through(c *Cache, fn func(t *Tree) (save bool)) {
 	defer c.Release()
-	t, kind := c.Open(m, 7, m.records["head"].value), keyspace.List
+	t, kind := c.Open(m, m.records["head"].value), keyspace.List
 	if !fn(t) {
 		return
 	}
@@ -79,7 +79,7 @@ func TestUndoneChangeBelowAnUnchangedHeadIsGone(t *testing.T) {
 		t.Fatal("the head has changed, so the test proves nothing")
 	}
 	store.records = before
-	if got := cache.Open(store, 7, before["head"].value).At(500).Value; string(got) != "job 00500" {
+	if got := cache.Open(store, before["head"].value).At(500).Value; string(got) != "job 00500" {
 		t.Errorf("item 500 is %q", got)
 	}
 }
@@ -87,7 +87,7 @@ func TestUndoneChangeBelowAnUnchangedHeadIsGone(t *testing.T) {
 func TestEqualCollectionsShareNoNode(t *testing.T) {
 	store, cache := numbered(20), &Cache{}
 	store.through(cache, func(*Tree) bool { return false })
-	a, b := cache.Open(store, 7, store.records["head"].value), cache.Open(store, 7, store.records["head"].value)
+	a, b := cache.Open(store, store.records["head"].value), cache.Open(store, store.records["head"].value)
 	a.Replace(0, []byte("changed"))
 	if got := b.At(0).Value; string(got) != "job 00000" {
 		t.Errorf("the other collection has %q", got)
@@ -104,7 +104,7 @@ func TestQueueIsDecodedOnce(t *testing.T) {
 	})
 	// The root may have taken the slot of the leaf, but they cannot both be gone.
 	kept := slices.DeleteFunc(slices.Clone(cache.slots), func(n *node) bool { return n == nil })
-	tree := cache.Open(store, 7, store.records["head"].value)
+	tree := cache.Open(store, store.records["head"].value)
 	leaf, _ := tree.seekRank(tree.Len())
 	if !slices.Contains(kept, tree.root) || len(kept) == 2 && leaf != pushedTo {
 		t.Error("the next command has decoded the nodes again")
@@ -133,4 +133,23 @@ func TestCacheKeepsNoLargeNodeAndFewOfACommand(t *testing.T) {
 	if n := kept(filled(10, 1<<20)); n != 1 {
 		t.Errorf("%d nodes of a list of large items are kept, want only the root", n)
 	}
+}
+
+func TestReleasedTreePanicsWhileItRests(t *testing.T) {
+	var cache Cache
+	empty := Open(nil, nil).Save()
+	released := cache.Open(nil, empty)
+	cache.Release()
+	for range restingTrees - 1 {
+		if cache.Open(nil, empty) == released {
+			t.Fatal("the released tree is lent again")
+		}
+		cache.Release()
+	}
+	defer func() {
+		if recover() == nil {
+			t.Error("a released tree can be read")
+		}
+	}()
+	released.Get([]byte("key"))
 }

@@ -4,9 +4,7 @@ package tree
 
 import (
 	"bytes"
-	"encoding/binary"
 	"iter"
-	"math/rand/v2"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
@@ -26,7 +24,7 @@ func (t *Tree) Fill(items iter.Seq[Item]) {
 		return
 	}
 	if t.id == nil {
-		t.id = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint16(nil, t.slot), rand.Uint64())
+		t.id = t.newID()
 	}
 	for i, record := range records {
 		t.last++

@@ -97,7 +97,7 @@ func (t *Tree) Save() (head []byte) {
 	case !t.HasNodes():
 		t.id, t.last = nil, 0
 	case t.id == nil:
-		t.id = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint16(nil, t.slot), rand.Uint64())
+		t.id = t.newID()
 	}
 	t.saveChildren(t.root)
 	t.root.dirty, t.root.passed = false, false
@@ -344,4 +344,12 @@ func (d *decoder) newNode(form uint8) *node {
 		return &node{items: make([]Item, 0, entries)}
 	}
 	return &node{children: make([]child, 0, entries)}
+}
+
+func (t *Tree) newID() []byte {
+	var slot uint16
+	if store, ok := t.store.(Slotted); ok {
+		slot = store.Slot()
+	}
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint16(nil, slot), rand.Uint64())
 }

@@ -155,7 +155,7 @@ func StringValue(record []byte, kind keyspace.Kind, read func(key []byte) ([]byt
 			panic(reason)
 		}
 	}()
-	p := PiecesOf(Open(reader(read), 0, record))
+	p := PiecesOf(Open(reader(read), record))
 	return p.Read(nil, 0, p.Len()), nil
 }
 

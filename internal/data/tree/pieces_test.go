@@ -31,7 +31,7 @@ func TestDamagedPiecesGiveAnErrorAndNoValue(t *testing.T) {
 		"a huge length":   func(tr *Tree, _ records) { tr.Extra = []byte{0xff, 0xff, 0xff, 0xff, 0x7f} },
 	} {
 		store := records{}
-		tr := Open(store, 0, nil)
+		tr := Open(store, nil)
 		Cut(tr, want)
 		tr.Save()
 		damage(tr, store)

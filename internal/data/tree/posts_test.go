@@ -148,7 +148,7 @@ func TestTreeWithPostsBehavesLikeASliceAcrossCrashes(t *testing.T) {
 
 // command makes a few changes, and returns the level of the root.
 func (p *poster) command(store *memory, cache *Cache) (level uint8) {
-	tree := cache.Open(store, 7, store.records["head"].value)
+	tree := cache.Open(store, store.records["head"].value)
 	tree.Buffers, tree.maxKept = true, []int{0, maxKeptBytes}[p.IntN(2)]
 	for range 1 + p.IntN(8)/7 { // a tree may be used after Save
 		for range []int{1, 1, 2, 3, 3, 20}[p.IntN(6)] {

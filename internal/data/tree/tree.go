@@ -2,7 +2,7 @@
 // items below them. So an item is found by its key or by its rank. A tree uses either keys (Put) or
 // none (Insert).
 //
-//	t := tree.Open(store, slot, head) // or a nil head, for an empty tree
+//	t := tree.Open(store, head) // or a nil head, for an empty tree
 //	t.Put(key, value)
 //	head = t.Save()                   // writes the nodes that changed
 //
@@ -63,6 +63,10 @@ type Store interface {
 	Fail(err error)
 }
 
+// Slotted is a Store that knows the hash slot of the collection's key. Any other has slot 0. A tree
+// asks only when it gets its first nodes, because the slot takes as long as a lookup.
+type Slotted interface{ Slot() uint16 }
+
 // Item is an element of a tree. Nobody may modify its bytes.
 type Item struct{ Key, Value []byte }
 
@@ -75,7 +79,6 @@ type Tree struct {
 
 	store Store
 	cache *Cache // may be nil
-	slot  uint16
 	id    []byte // nil while the tree has no nodes
 	last  uint64 // the highest number that a node has had
 	root  *node
@@ -98,12 +101,12 @@ type step struct {
 	i    int
 }
 
-// Open returns the tree with the given head, or an empty one if head is nil. The slot is the hash
-// slot of the collection's key.
-func Open(store Store, slot uint16, head []byte) *Tree { return open(store, slot, head, nil) }
+// Open returns the tree with the given head, or an empty one if head is nil.
+func Open(store Store, head []byte) *Tree { return new(Tree).open(store, head, nil) }
 
-func open(store Store, slot uint16, head []byte, cache *Cache) *Tree {
-	t := &Tree{store: store, cache: cache, slot: slot, maxKept: maxKeptBytes}
+// open forgets all that t was before, and returns t.
+func (t *Tree) open(store Store, head []byte, cache *Cache) *Tree {
+	*t = Tree{store: store, cache: cache, maxKept: maxKeptBytes, path: t.path[:0]}
 	if head == nil {
 		t.root = &node{}
 		return t

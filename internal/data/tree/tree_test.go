@@ -33,7 +33,9 @@ func (m *memory) Write(key, value []byte, kind keyspace.Kind) {
 	m.records[string(key)] = record{value, kind}
 }
 
-func (m *memory) open() *Tree { return Open(m, 7, m.records["head"].value) }
+func (m *memory) Slot() uint16 { return 7 }
+
+func (m *memory) open() *Tree { return Open(m, m.records["head"].value) }
 
 // change runs fn as one command, and returns the bytes that it has written.
 func (m *memory) change(fn func(t *Tree)) int {
@@ -376,7 +378,7 @@ func FuzzRecords(f *testing.F) {
 	f.Fuzz(func(_ *testing.T, head, record []byte) {
 		store := anyNode{newMemory(), record}
 		_ = failure(func() { // any other panic fails the test
-			t := Open(store, 0, head)
+			t := Open(store, head)
 			t.Put([]byte("k"), make([]byte, 700))
 			t.At(t.Len() - 1)
 			t.Delete(0, 1)
