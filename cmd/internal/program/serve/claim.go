@@ -10,7 +10,7 @@ import (
 // hasNewClaim reports whether Kubernetes has made the node's empty volume for this start. A node
 // with data asks nothing, so it starts while Kubernetes' API is down.
 func (o *serveOptions) hasNewClaim(ctx context.Context) bool {
-	if !o.askKubernetes || server.HasIdentity(o.DataDir) {
+	if !o.AskKubernetes || server.HasIdentity(o.DataDir) {
 		return false
 	}
 	isNew, err := kubernetes.IsNewClaim(ctx, o.ID)

@@ -22,7 +22,7 @@ import (
 )
 
 // maxProbeBytes limits the header and the text of a probe's answer. A node sends far less.
-const maxProbeBytes = 4 * kib
+const maxProbeBytes = 4 << 10
 
 type healthOptions struct {
 	addr, config string
@@ -92,7 +92,7 @@ func (o healthOptions) address() (string, error) {
 	if addr == "" {
 		var serve serveOptions
 		flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
-		serve.register(flags)
+		serve.Register(flags)
 		if o.config != "" {
 			if err := flags.Set(flagset.ConfigFlag, o.config); err != nil {
 				return "", cli.Usagef("%v", err)

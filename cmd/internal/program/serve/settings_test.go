@@ -28,7 +28,7 @@ func serveFlags(t *testing.T, args []string, env map[string]string, file string)
 	t.Helper()
 	var o serveOptions
 	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
-	o.register(flags)
+	o.Register(flags)
 	if file != "" {
 		path := filepath.Join(t.TempDir(), "node.yaml")
 		if err := os.WriteFile(path, []byte(file), 0o644); err != nil {
@@ -41,7 +41,7 @@ func serveFlags(t *testing.T, args []string, env map[string]string, file string)
 	}
 	err := flagset.LoadSettings(flags, func(name string) (string, bool) { v, ok := env[name]; return v, ok })
 	if err == nil {
-		err = o.complete(flags)
+		err = o.Complete(flags, os.Getenv)
 	}
 	return o, err
 }
@@ -53,8 +53,8 @@ func TestFlagWinsOverEnvironmentOverFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if o.ID != "flag" || o.DataDir != "/env" || o.logLevel != "debug" || o.Engine.MaxValueBytes != mib || o.Resp.Bind != "127.0.0.1:7379" {
-		t.Errorf("got id %q, data %q, log-level %q, max-value-bytes %d, resp-addr %q", o.ID, o.DataDir, o.logLevel, o.Engine.MaxValueBytes, o.Resp.Bind)
+	if o.ID != "flag" || o.DataDir != "/env" || o.LogLevel != "debug" || o.Engine.MaxValueBytes != 1<<20 || o.Resp.Bind != "127.0.0.1:7379" {
+		t.Errorf("got id %q, data %q, log-level %q, max-value-bytes %d, resp-addr %q", o.ID, o.DataDir, o.LogLevel, o.Engine.MaxValueBytes, o.Resp.Bind)
 	}
 }
 
@@ -69,7 +69,7 @@ func TestEveryFlagIsAKeyAndAVariable(t *testing.T) {
 	}
 	var probe serveOptions
 	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
-	probe.register(flags)
+	probe.Register(flags)
 	port := 5000
 	flags.VisitAll(func(f *pflag.Flag) {
 		if f.Name == flagset.ConfigFlag {
@@ -83,7 +83,7 @@ func TestEveryFlagIsAKeyAndAVariable(t *testing.T) {
 		for _, where := range []string{"file", "environment"} {
 			flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 			var o serveOptions
-			o.register(flags)
+			o.Register(flags)
 			env := map[string]string{"RAFTCASK_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_")): value}
 			if where == "file" {
 				path := filepath.Join(t.TempDir(), "c.yaml")
@@ -174,7 +174,7 @@ func TestBootstrapDefaults(t *testing.T) {
 			t.Errorf("%v: got %d, %v, want %d", tc.args, o.BootstrapExpect, err, tc.expect)
 		}
 	}
-	if o, err := serveFlags(t, []string{"--snapshot-bytes", "4MiB"}, nil, ""); err != nil || o.Limits.TrailingBytes != 2*mib {
+	if o, err := serveFlags(t, []string{"--snapshot-bytes", "4MiB"}, nil, ""); err != nil || o.Limits.TrailingBytes != 2<<20 {
 		t.Errorf("got trailing %d, %v: a small --snapshot-bytes must not need --trailing-bytes too", o.Limits.TrailingBytes, err)
 	}
 }
@@ -256,7 +256,7 @@ func TestSettingsAsPeopleWriteThem(t *testing.T) {
 	const file = "---\ndata: ~/d\nread-lease: yes\ninsecure: off\nmax-value-bytes: 16mb\nlog-level: WARN\n" +
 		"peer-addr: &own 127.0.0.2\ngossip-addr: *own\nresp-advertise: db\njoin: >\n  a,\n  b:1\n---\n"
 	o, err := serveFlags(t, nil, map[string]string{"RAFTCASK_ID": "n1\n", "RAFTCASK_JOIN": "", "RAFTCASK_VOTERS": ""}, file)
-	got := fmt.Sprintln(err, o.ID, o.DataDir, o.ReadLease, o.Access.AlsoOpen, o.Engine.MaxValueBytes, o.logLevel, o.Peer.Bind, o.Gossip.Bind, o.Resp.Advertise, o.Join, o.Voters)
+	got := fmt.Sprintln(err, o.ID, o.DataDir, o.ReadLease, o.Access.AlsoOpen, o.Engine.MaxValueBytes, o.LogLevel, o.Peer.Bind, o.Gossip.Bind, o.Resp.Advertise, o.Join, o.Voters)
 	if want := "<nil> n1 /home/a/d true false 16777216 warn 127.0.0.2:9379 127.0.0.2:10379 db:0 [a:10379 b:1] 5\n"; got != want {
 		t.Errorf("got  %swant %s", got, want)
 	}
@@ -269,15 +269,15 @@ func TestSettingsAsPeopleWriteThem(t *testing.T) {
 
 func TestRedisPortInJoinGetsAWarning(t *testing.T) {
 	o, err := serveFlags(t, nil, nil, "join: [127.0.0.1:7379, 127.0.0.1:10380]")
-	if err != nil || len(o.warnings) != 1 || !strings.Contains(o.warnings[0], "7379 is this node's Redis port") {
-		t.Errorf("%q, %v", o.warnings, err)
+	if err != nil || len(o.Warnings) != 1 || !strings.Contains(o.Warnings[0], "7379 is this node's Redis port") {
+		t.Errorf("%q, %v", o.Warnings, err)
 	}
 }
 
 func TestConfigurationTakesDaysAndTheLevelWarning(t *testing.T) {
 	o, err := serveFlags(t, nil, nil, "replace-after: 1d\nlog-level: warning")
-	if err != nil || o.Timing.Replace != 24*time.Hour || o.logLevel != "warn" {
-		t.Errorf("%v, %s, %v", o.Timing.Replace, o.logLevel, err)
+	if err != nil || o.Timing.Replace != 24*time.Hour || o.LogLevel != "warn" {
+		t.Errorf("%v, %s, %v", o.Timing.Replace, o.LogLevel, err)
 	}
 }
 
@@ -289,7 +289,7 @@ func TestOverriddenSettingIsNamed(t *testing.T) {
 	}
 	o, err := serveFlags(t, []string{"--data", "/flag", "--max-value-bytes", "1MiB", "--etcd-max-txn-ops", "7", "--password-file", password},
 		map[string]string{"RAFTCASK_VOTERS": "3"}, "data: /file\nmax-value-bytes: 1048576\nvoters: 7\nzone: a\n")
-	got := strings.Join(o.warnings, "\n")
+	got := strings.Join(o.Warnings, "\n")
 	for _, want := range []string{`data: "/file" in`, `voters: "7" in`, "--etcd-max-txn-ops has no effect", "RAFTCASK_PASSWORD has no effect"} {
 		if err != nil || !strings.Contains(got, want) || len(o.Sources.Ignored) != 4 || strings.Contains(got, "of-the") {
 			t.Fatalf("want %q among four, got %v and\n%s", want, err, got)

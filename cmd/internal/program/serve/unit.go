@@ -15,6 +15,7 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/systemd"
 	"github.com/raftcask/raftcask/internal/server"
+	"github.com/raftcask/raftcask/internal/server/settings"
 	"github.com/raftcask/raftcask/internal/sys/network"
 )
 
@@ -34,14 +35,14 @@ func NewPrepareUnit() *cobra.Command {
 			}
 			var o serveOptions
 			flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
-			o.register(flags)
+			o.Register(flags)
 			mistake := o.adopt(unit, flags)
 			if mistake == nil {
 				mistake = o.read(flags)
 			}
-			log := newLogger(systemd.Journal(cmd.ErrOrStderr()), "info", o.logFormat)
+			log := newLogger(systemd.Journal(cmd.ErrOrStderr()), "info", o.LogFormat)
 			for _, f := range o.filesRead(flags) {
-				if err := unit.Share(absolute(f.Value.String()), log); err != nil {
+				if err := unit.Share(settings.Absolute(f.Value.String()), log); err != nil {
 					log.Warn(err.Error()) // the node may be able to read it all the same
 				}
 			}
@@ -59,16 +60,16 @@ func NewPrepareUnit() *cobra.Command {
 
 // adoptForCheck makes --check judge what the unit would run, if the unit has the same --config.
 func (o *serveOptions) adoptForCheck(ctx context.Context, flags *pflag.FlagSet) error {
-	if o.config == "" {
+	if o.File == "" {
 		return nil
 	}
 	unit, err := systemd.Load(ctx, systemd.Service)
 	if err != nil {
 		return nil //nolint:nilerr // there is no unit
 	}
-	o.config = absolute(o.config)
+	o.File = settings.Absolute(o.File)
 	for _, arg := range unit.Args {
-		if filepath.Clean(strings.TrimPrefix(arg, "--config=")) == filepath.Clean(o.config) {
+		if filepath.Clean(strings.TrimPrefix(arg, "--config=")) == filepath.Clean(o.File) {
 			return o.adopt(unit, flags)
 		}
 	}
@@ -145,7 +146,7 @@ func (o *serveOptions) checkUnit(ctx context.Context, flags *pflag.FlagSet) erro
 		return cli.Usagef("%v", err)
 	}
 	for _, f := range o.filesRead(flags) {
-		path := absolute(f.Value.String())
+		path := settings.Absolute(f.Value.String())
 		var err error
 		if source := o.unit.Source(path); source != "" {
 			err = f.Value.Set(source)
@@ -170,9 +171,9 @@ func (o *serveOptions) filesRead(flags *pflag.FlagSet) (files []*pflag.Flag) {
 }
 
 func (o *serveOptions) places() systemd.Places {
-	p := systemd.Places{Data: absolute(o.DataDir)}
+	p := systemd.Places{Data: settings.Absolute(o.DataDir)}
 	if o.AuditLog != "" {
-		p.AuditLog = absolute(o.AuditLog)
+		p.AuditLog = settings.Absolute(o.AuditLog)
 	}
 	if strings.HasPrefix(o.ClientTLS.PlainAddr, "unix://") {
 		p.Socket, _, _ = network.ParseUnix(o.ClientTLS.PlainAddr) // the flag has checked it

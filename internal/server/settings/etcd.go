@@ -1,11 +1,10 @@
-package serve
+package settings
 
 import (
 	"time"
 
 	"github.com/spf13/pflag"
 
-	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
 	"github.com/raftcask/raftcask/internal/etcd"
 	"github.com/raftcask/raftcask/internal/sys/flagset"
@@ -15,7 +14,7 @@ import (
 const minProgressInterval = 100 * time.Millisecond
 
 // registerEtcd adds the flags of serve for etcd's API.
-func (o *serveOptions) registerEtcd(f *pflag.FlagSet) {
+func (o *Options) registerEtcd(f *pflag.FlagSet) {
 	e := &o.Etcd
 	e.ProgressInterval, e.History = etcd.DefaultProgressInterval, time.Hour
 	e.MaxRequestBytes, e.MaxTxnOps = etcd.DefaultMaxRequestBytes, etcd.DefaultMaxTxnOps
@@ -27,14 +26,14 @@ func (o *serveOptions) registerEtcd(f *pflag.FlagSet) {
 	f.Var(flagset.Count(&e.MaxTxnOps, 1, mvcc.MaxOperations/4), "etcd-max-txn-ops", "most comparisons, and operations in a branch, of one of etcd's transactions")
 }
 
-func (o *serveOptions) checkEtcd() error {
+func (o *Options) checkEtcd() error {
 	switch e := &o.Etcd; {
 	case e.ProgressInterval < minProgressInterval:
-		return cli.Usagef("--etcd-progress-interval %v: must be at least %v", e.ProgressInterval, minProgressInterval)
+		return flagset.Usagef("--etcd-progress-interval %v: must be at least %v", e.ProgressInterval, minProgressInterval)
 	case e.History != 0 && e.History < time.Second:
-		return cli.Usagef("--etcd-history %v: must be at least 1s, or 0", e.History)
+		return flagset.Usagef("--etcd-history %v: must be at least 1s, or 0", e.History)
 	case e.Advertise != "" && e.Bind == "":
-		return cli.Usagef("--etcd-advertise needs --etcd-addr")
+		return flagset.Usagef("--etcd-advertise needs --etcd-addr")
 	}
 	return nil
 }

@@ -1,0 +1,123 @@
+// Package settings has the one list of a node's settings, for "raftcask serve" and for package node.
+//
+//	var o settings.Options
+//	o.Register(flags)
+//	… set the flags …
+//	err := o.Complete(flags, os.Getenv)
+//	node, err := server.Start(ctx, o.Config)
+package settings
+
+import (
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/server"
+	"github.com/raftcask/raftcask/internal/server/executor"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
+	"github.com/raftcask/raftcask/transport"
+)
+
+// Options has the settings of a node, as on the command line.
+type Options struct {
+	server.Config
+	File                string // with further settings
+	StopTimeout         time.Duration
+	LogLevel, LogFormat string
+	AskKubernetes       bool
+	Warnings            []string // for the log, which does not exist yet when the settings are read
+
+	passwordFile string
+	pki          transport.PKI
+	redisMode    string
+	joinGiven    bool
+	getenv       func(name string) string
+}
+
+const (
+	kib = 1 << 10
+	mib = 1 << 20
+	gib = 1 << 30
+)
+
+// maxScriptTime is well within the life of a receipt, so that a client or a node that has lost the
+// answer can still learn the outcome.
+const maxScriptTime = 10 * time.Minute
+
+// Register sets o to the defaults, and adds a flag for each setting.
+func (o *Options) Register(f *pflag.FlagSet) {
+	*o = Options{
+		Config: server.Config{
+			DataDir: "raftcask-data", Resp: server.Address{Bind: "127.0.0.1:7379"}, HTTP: server.Address{Bind: "127.0.0.1:8379"},
+			Peer: server.Address{Bind: "127.0.0.1:9379"}, Gossip: server.Address{Bind: "127.0.0.1:10379"},
+			MaxClients: 10000, ClientMemory: server.DefaultClientMemory(), ScriptTime: executor.LongTime, ScriptBytes: server.DefaultScriptMemory(),
+			LeaderWait: 15 * time.Second,
+			Config: cluster.Config{
+				Voters: 5, Timing: cluster.Timing{Replace: 10 * time.Minute}, Limits: cluster.Limits{SnapshotBytes: server.DefaultSnapshotBytes, TrailingBytes: server.DefaultSnapshotBytes / 2},
+			},
+		},
+		StopTimeout: 10 * time.Second, LogLevel: "info", LogFormat: "text",
+	}
+	o.Engine.MaxValueBytes, o.Engine.SegmentBytes = server.DefaultMaxValueBytes, server.DefaultSegmentBytes
+	o.Limits.Memory.Bytes = server.DefaultMaxMemory()
+	f.SortFlags = false
+	f.Var(flagset.Path(&o.File), flagset.ConfigFlag, "YAML `file` with settings")
+	f.Var(flagset.Name(&o.ID), "id", "permanent `name` of the node (default: the one in the data directory, or a new one)")
+	f.Var(flagset.Path(&o.DataDir), "data", "data `directory`")
+	f.Var(flagset.HostPort(&o.Resp.Bind), "resp-addr", "where clients connect (Redis protocol)")
+	f.Var(flagset.HostPort(&o.HTTP.Bind), "http-addr", "health, metrics, the HTTP API and the console")
+	o.HTTPAPI = "auto"
+	f.Var(flagset.Choice(&o.HTTPAPI, "auto", "open", "off"), "http-api", "who may use the HTTP API and the console: with open, whoever may use the RESP port; with auto, clients on other machines need a password or a certificate even with --insecure")
+	o.registerEtcd(f)
+	f.Var(flagset.HostPort(&o.Peer.Bind), "peer-addr", "where the other nodes connect")
+	f.Var(flagset.HostPort(&o.Gossip.Bind), "gossip-addr", "where nodes find each other, TCP and UDP")
+	f.Var(flagset.Count(&o.BootstrapExpect, 1, 99), "bootstrap-expect", "number of nodes that form a new cluster (default: 1, or none with --join: then the node waits for a cluster, or for \"raftcask cluster init\")")
+	f.Var(flagset.HostPorts(&o.Join, &o.joinGiven), "join", "gossip addresses of other nodes")
+	f.BoolVar(&o.NonVoter, "non-voter", false, "be a read replica: join, and never vote (needs --join)")
+	f.Var(flagset.Count(&o.Voters, 1, 99), "voters", "largest number of nodes that vote, an odd number; further nodes are standbys")
+	f.Var(flagset.Name(&o.Zone), "zone", "`name` of this node's availability zone, region or rack; votes spread over the zones (docs/zones.md)")
+	f.Var(flagset.Duration(&o.Timing.Replace), "replace-after", "how long a voter may be lost before a standby gets its vote, and how long a member with an empty data directory waits for its volume")
+	f.BoolVar(&o.ManualRepair, "manual-repair", false, "leave a data directory that is damaged, set back or empty to the operator, instead of getting the data from the other nodes again; should be the same on all nodes")
+	o.MaxLevel = keyspace.KnownLevel
+	f.Var(flagset.Count(&o.MaxLevel, 0, keyspace.KnownLevel), "max-level", "highest feature level to which this node agrees; a lower one keeps the way back of an upgrade open for as long as it is set (docs/upgrade.md)")
+	f.BoolVar(&o.ReadLease, "read-lease", false, "answer reads without asking the other nodes, relying on the nodes' clocks instead (docs/guarantees.md); must be the same on all nodes")
+	f.Var(flagset.Advertised(&o.Resp.Advertise), "resp-advertise", "address of the RESP port as clients reach it (default: --resp-addr, or an address of this machine)")
+	f.Var(flagset.Advertised(&o.HTTP.Advertise), "http-advertise", "the same for the HTTP port")
+	f.Var(flagset.Advertised(&o.Peer.Advertise), "peer-advertise", "the same for the peer port")
+	f.Var(flagset.Advertised(&o.Gossip.Advertise), "gossip-advertise", "the same for the gossip port")
+	f.Var(flagset.Size(&o.Engine.MaxValueBytes, 1*kib, 64*mib), "max-value-bytes", "longest value; must be the same on all nodes; the default is lowered to 8MiB with less than 512MiB of memory or volume")
+	f.Var(flagset.Size(&o.Limits.Memory.Bytes, 0, 1024*1024*gib), "max-memory", "memory for the index of the keys; at the lowest limit of a voter, writes that add keys are refused; 0 means no limit")
+	f.Var(flagset.Path(&o.Access.SecretFile), "secret-file", "`file` with the cluster's secret (raftcask secret)")
+	f.Var(flagset.Path(&o.passwordFile), "password-file", "`file` with the first password of the user default in a new cluster")
+	f.BoolVar(&o.ResetDefaultUser, "reset-default-user", false, "give the user default the password from --password-file and all rights; use it when nobody can log in any more")
+	f.BoolVar(&o.Access.AlsoOpen, "insecure", false, "do without protection: accept nodes that lack the secret, listen on networks without a secret, and accept clients from other machines while there is no password")
+	f.Var(flagset.Path(&o.ClientTLS.Cert), "tls-cert", "`file` with the certificate of the RESP and HTTP ports; clients must then use TLS")
+	f.Var(flagset.Path(&o.ClientTLS.Key), "tls-key", "`file` with its key")
+	f.Var(flagset.Path(&o.ClientTLS.CA), "tls-client-ca", "`file` with the authority that signs the certificates of clients (default: clients need no certificate)")
+	f.Var(flagset.HostPortOrSocket(&o.ClientTLS.PlainAddr), "plain-addr", "second address for Redis clients, without TLS: host:port, or a Unix socket as unix:///PATH, which only this user may open unless ?mode=660 follows")
+	f.Var(flagset.Path(&o.pki.Cert), "peer-cert", "`file` with a certificate of your own for this node, instead of one made from the secret")
+	f.Var(flagset.Path(&o.pki.Key), "peer-key", "`file` with its key")
+	f.Var(flagset.Path(&o.pki.CA), "peer-ca", "`file` with the authority that signed the certificates of the other nodes")
+	f.Var(flagset.Count(&o.MaxClients, 1, 1000000), "max-clients", "connections on the RESP port, and as many for the HTTP API and for etcd's; a few more are kept for administrators")
+	f.Var(flagset.WaitTime(&o.IdleTimeout), "idle-timeout", "close a Redis client that has sent nothing for so long, unless it waits or subscribes, as Redis's timeout does; 0 closes none")
+	f.Var(flagset.Size(&o.ClientMemory, 64*mib, 1024*gib), "client-memory", "memory for the input and the unread replies of all clients; beyond it, the client that holds most is closed")
+	f.Var(flagset.WaitTime(&o.LeaderWait), "leader-wait", "how long commands wait for a leader and for their turn, before they are refused; with 0 they wait only for an election, and with forever without end")
+	o.redisMode = "cluster"
+	f.Var(flagset.Choice(&o.redisMode, "cluster", "sentinel", "single"), "redis-mode", "what Redis clients see: sentinel refuses CLUSTER, so that no library takes the nodes for a Redis Cluster; single refuses SENTINEL too, and every node is a master (docs/clients.md)")
+	f.BoolVar(&o.SingleRedis, "single-redis", false, "another name for --redis-mode single")
+	f.Var(flagset.Duration(&o.ScriptTime), "script-time", "how long one Lua script may run; writes to its keys wait meanwhile. Above 30s, it holds for all commands")
+	f.Var(flagset.Size(&o.ScriptBytes, 1*mib, 1*gib), "script-memory", "approximate memory that one Lua script may take")
+	f.Var(flagset.Size(&o.Engine.SegmentBytes, 1*mib, 1*gib), "segment-bytes", "size of the store's files; the default is lowered to a sixteenth of a small volume")
+	f.Var(flagset.Size(&o.Limits.SnapshotBytes, 1*mib, 1024*gib), "snapshot-bytes", "size of the log after which a snapshot is taken; the default is lowered to a sixteenth of a small volume")
+	f.Var(flagset.Size(&o.Limits.TrailingBytes, 1*kib, 512*gib), "trailing-bytes", "size of the log that stays after a snapshot, for nodes that were away; at most half of --snapshot-bytes")
+	f.Var(flagset.Duration(&o.StopTimeout), "stop-timeout", "how long a stop may take")
+	f.Var(flagset.LogLevel(&o.LogLevel), "log-level", "lowest level of messages that are written")
+	f.Var(flagset.Choice(&o.LogFormat, "text", "json"), "log-format", "form of the messages, on stderr")
+	f.BoolVar(&o.Dev, "started-by-dev", false, "doctor gives no advice for production")
+	f.Lookup("started-by-dev").Hidden = true
+	f.BoolVar(&o.AskKubernetes, "started-by-chart", false, "ask Kubernetes whether an empty volume is new")
+	f.Lookup("started-by-chart").Hidden = true
+	f.Var(flagset.Path(&o.AuditLog), "audit-log", "`file` that records, in JSON lines, who changed the cluster, its users or settings, deleted all keys, or failed to log in (default: the log)")
+}
