@@ -8,6 +8,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft/disklog"
+	"github.com/raftcask/raftcask/cluster/votes"
 )
 
 // Commands and raft read the store through the types in this file, which report the damage that
@@ -41,16 +42,36 @@ type raftLog struct {
 	instance *raftInstance
 }
 
-// GetLog never returns with damage that the node cannot lack, because raft would panic. The node
-// has called OnFatal by then, and its owner may heal it in this process.
+// GetLog never fails to read an entry that is still to be applied, because raft would panic.
 func (l raftLog) GetLog(index uint64, out *raft.Log) error {
 	err := l.Log.GetLog(index, out)
-	if s := l.instance; errors.Is(err, bitcask.ErrCorrupt) && s.serving.Load() && index > s.raft.AppliedIndex() {
-		s.group.fatal(err)
-		<-s.shutDown
-		runtime.Goexit() // this is one of raft's goroutines, and its deferred calls tell raft of its end
+	if s := l.instance; err != nil && !errors.Is(err, raft.ErrLogNotFound) && s.serving.Load() && index > s.raft.AppliedIndex() {
+		s.endInsteadOfPanic(err)
 	}
 	return err
+}
+
+// raftVotes has the term and the vote, as raft sees them.
+type raftVotes struct {
+	*votes.Store
+	instance *raftInstance
+}
+
+// SetUint64 never fails to store a term, because raft would panic.
+func (v raftVotes) SetUint64(key []byte, value uint64) error {
+	err := v.Store.SetUint64(key, value)
+	if err != nil && v.instance.serving.Load() {
+		v.instance.endInsteadOfPanic(err)
+	}
+	return err
+}
+
+// endInsteadOfPanic calls OnFatal, and ends a goroutine of raft when raft shuts down. The process
+// may go on: to heal the node, or because it is that of another program.
+func (s *raftInstance) endInsteadOfPanic(err error) {
+	s.group.fatal(err)
+	<-s.shutDown
+	runtime.Goexit() // the goroutine's deferred calls tell raft of its end
 }
 
 // entryDamaged is told of a damaged log entry, and decides whether the node can go on without it.

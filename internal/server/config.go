@@ -88,6 +88,9 @@ type Config struct {
 	DroppedLogLines func() uint64
 	// OnStage, if not nil, is told how far each start has come, also one after a healing.
 	OnStage func(Stage)
+
+	guest bool // see Guest
+	inits bool // see initCluster
 }
 
 // Stage is a step of a node's start.

@@ -59,6 +59,13 @@ func supervise(first *Server, cfg Config) *supervisor {
 	return v
 }
 
+// halt ends the goroutine, and reports whether the node's parts are stopped.
+func (v *supervisor) halt() (stopped bool) {
+	v.cancel()
+	<-v.done
+	return v.stopped
+}
+
 // run returns when the node must end, has left its cluster, or ctx ends.
 func (v *supervisor) run(ctx context.Context) error {
 	for {
@@ -68,7 +75,7 @@ func (v *supervisor) run(ctx context.Context) error {
 			return err
 		}
 		if s.clusterID() != "" {
-			v.cfg.BootstrapExpect = 0 // whatever the directory has now, the node founds no second cluster
+			v.cfg.foundNothing() // whatever the directory has now
 		}
 		limit, cancel := context.WithTimeout(ctx, handOverTime)
 		err, v.stopped = s.stop(limit), true
@@ -83,6 +90,9 @@ func (v *supervisor) run(ctx context.Context) error {
 		v.stopped = false
 	}
 }
+
+// foundNothing keeps a node that has been in a cluster from founding a second one.
+func (c *Config) foundNothing() { c.BootstrapExpect, c.inits = 0, false }
 
 // await returns why the node must start anew, or else what supervisor.run returns.
 func (s *Server) await(ctx context.Context) (*restart, error) {
@@ -130,7 +140,8 @@ func open(ctx context.Context, cfg Config, last *Server, why restart) (*Server, 
 			switch {
 			case errors.Is(err, datadir.ErrReplaced):
 				last.log.Warn("the files in the data directory may have changed; the node opens them again", "dir", cfg.DataDir)
-				why, cfg.BootstrapExpect = restart{}, 0
+				why = restart{}
+				cfg.foundNothing()
 			case err != nil:
 				last.log.Error("this node cannot use its data directory and does not heal by itself, so it stops", "reason", err)
 				return nil, explain(cfg, why.damage)

@@ -26,7 +26,8 @@
 //
 // Start's error is one sentence for the operator: what is wrong, and what to do (errors.go). A
 // fatal error while running, such as a failed fsync, is returned by Wait. The process must then
-// exit without Stop: what the store has in memory may be wrong, and must not be written.
+// exit without Stop: what the store has in memory may be wrong, and must not be written. A
+// Guest ends without its process.
 package server
 
 import (
@@ -98,6 +99,7 @@ type Server struct {
 	view    *view.View
 	scripts *eval.Engine
 	ignored atomic.Pointer[[]vitals.Ignored] // see settingsWatch
+	lacks   atomic.Pointer[string]           // what initCluster waits for
 	vitals  atomic.Pointer[vitals.Vitals]    // the last measurement
 
 	secrets   *secrets.Keeper
@@ -135,6 +137,9 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 // start starts the parts. If healing is not nil, the node gives up its id and its data first.
 func (s *Server) start(ctx context.Context, healing *datadir.Healing) error {
 	s.registry = metrics.NewRegistry()
+	if !s.cfg.guest {
+		metrics.ListenToLibraries()
+	}
 	// The directory comes first. It has the node's id, by which the peer port introduces this node.
 	// A new id is written only when the data is opened, so the operator can choose another name
 	// after a failed start.
@@ -213,6 +218,9 @@ func (s *Server) start(ctx context.Context, healing *datadir.Healing) error {
 	s.serving.Go(func() { s.backend.KeepKnown(watching) })
 	if s.cfg.Password != "" {
 		s.serving.Go(func() { s.backend.StoreFirst(watching, s.cfg.ResetDefaultUser) })
+	}
+	if s.cfg.inits {
+		s.serving.Go(func() { s.initCluster(watching) })
 	}
 	s.serveEtcd(watching)
 	s.serving.Go(func() { s.watchRemoval(watching) })
@@ -524,8 +532,8 @@ func (s *Server) Wait(ctx context.Context) error {
 // Stop ends the node in the reverse order of Start, and waits until everything has ended. ctx
 // limits the transfer of the leadership.
 func (s *Server) Stop(ctx context.Context) error {
-	s.supervisor.cancel()
-	if <-s.supervisor.done; s.supervisor.stopped {
+	stopped := s.supervisor.halt()
+	if stopped {
 		return nil
 	}
 	return s.supervisor.current.Load().stop(ctx)

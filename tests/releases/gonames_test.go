@@ -15,7 +15,7 @@ import (
 const module = "github.com/raftcask/raftcask/"
 
 // loadPackages compiles the packages that match the patterns, and returns those that other modules
-// can import. Helpers for tests are no part of the promise.
+// can import. Helpers for our own tests are no part of the promise.
 func loadPackages(t *testing.T, source string, patterns ...string) (packages []*types.Package) {
 	t.Helper()
 	out, err := goTool(source, nil, append([]string{"list", "-export", "-deps", "-f", "{{.ImportPath}}\t{{.Name}}\t{{.DepOnly}}\t{{.Export}}"}, patterns...)...)
@@ -26,7 +26,8 @@ func loadPackages(t *testing.T, source string, patterns ...string) (packages []*
 		f := strings.Split(strings.TrimSuffix(line, "\n"), "\t")
 		path, name, dependency := f[0], f[1], f[2] == "true"
 		exports[path] = f[3]
-		if dependency || name == "main" || strings.Contains(path, "/internal/") || strings.HasPrefix(path, module+"tests/") || strings.HasSuffix(path, "test") {
+		forOwnTests := strings.HasPrefix(path, module+"tests/") || strings.HasSuffix(path, "test") && name != "nodetest"
+		if dependency || name == "main" || strings.Contains(path, "/internal/") || forOwnTests {
 			continue
 		}
 		pkg, err := imports.Import(path)

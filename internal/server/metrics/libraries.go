@@ -12,13 +12,16 @@ import (
 )
 
 // libraryMetrics returns the metrics raft_* and memberlist_*. Both libraries report to one sink for
-// the whole process, so all nodes of a process share them.
+// the whole process, so all nodes of a process share them. There are none before ListenToLibraries.
 var libraryMetrics = sync.OnceValue(func() *librarySink {
-	sink := &librarySink{series: map[string]prometheus.Collector{}, kinds: map[string]seriesKind{}}
+	return &librarySink{series: map[string]prometheus.Collector{}, kinds: map[string]seriesKind{}}
+})
+
+// ListenToLibraries replaces the process's sink of go-metrics.
+var ListenToLibraries = sync.OnceFunc(func() {
 	cfg := metrics.DefaultConfig("")
 	cfg.EnableHostname, cfg.EnableRuntimeMetrics = false, false
-	_, _ = metrics.NewGlobal(cfg, sink) // never fails
-	return sink
+	_, _ = metrics.NewGlobal(cfg, libraryMetrics()) // never fails
 })
 
 // librarySink turns the events of go-metrics into series of Prometheus. A name keeps its spelling,

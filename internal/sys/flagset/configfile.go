@@ -116,7 +116,15 @@ func loadKey(flags *pflag.FlagSet, key string, value *yaml.Node) error {
 	case f.Changed:
 		return nil // the command line or the environment has set the flag
 	}
-	text := strings.Join(list, ",")
+	return Set(flags, key, strings.Join(list, ","))
+}
+
+// Set sets a flag by its key in the file. It also takes ConfigFlag.
+func Set(flags *pflag.FlagSet, key, text string) error {
+	f := flags.Lookup(key)
+	if !isSetting(f) {
+		return unknownKey(flags, key)
+	}
 	if err := set(f, text); err != nil {
 		return fmt.Errorf("%s: %s: %w", key, input.Quote(text), err)
 	}

@@ -40,7 +40,7 @@ func NewPrepareUnit() *cobra.Command {
 			if mistake == nil {
 				mistake = o.read(flags)
 			}
-			log := newLogger(systemd.Journal(cmd.ErrOrStderr()), "info", o.LogFormat)
+			log := settings.NewLogger(systemd.Journal(cmd.ErrOrStderr()), "info", o.LogFormat)
 			for _, f := range o.filesRead(flags) {
 				if err := unit.Share(settings.Absolute(f.Value.String()), log); err != nil {
 					log.Warn(err.Error()) // the node may be able to read it all the same

@@ -1,0 +1,115 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	"github.com/raftcask/raftcask/internal/sys/wait"
+)
+
+// Guest is a node in the process of another program. It registers nothing for the whole process,
+// and it can end without the process.
+type Guest struct{ first *Server }
+
+// StartGuest is Start for a Guest. With Join and without BootstrapExpect, the node does what
+// "raftcask cluster init" does, because a program has no operator at its first start.
+func StartGuest(ctx context.Context, cfg Config) (*Guest, error) {
+	cfg.guest = true
+	cfg.inits = len(cfg.Join) > 0 && cfg.BootstrapExpect == 0 && !cfg.NonVoter
+	s, err := Start(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	return &Guest{s}, nil
+}
+
+func (g *Guest) current() *Server { return g.first.supervisor.current.Load() }
+
+// Wait is Server.Wait. After an error, call Abort instead of Stop.
+func (g *Guest) Wait(ctx context.Context) error { return g.first.Wait(ctx) }
+
+// Stop is Server.Stop.
+func (g *Guest) Stop(ctx context.Context) error { return g.first.Stop(ctx) }
+
+// Abort ends a node that must not go on. It first closes the peer port, so that the node neither
+// votes, acknowledges nor confirms anything more, and the others see it as crashed. The rest takes
+// as long as a disk hangs. A store whose write has failed is closed without another write.
+func (g *Guest) Abort() error {
+	stopped := g.first.supervisor.halt()
+	if stopped {
+		return nil
+	}
+	s := g.current()
+	s.stopping.Store(true)
+	cutOff := make(chan error, 1)
+	go func() { cutOff <- s.peer.Close() }() // it waits for handlers, which may wait for the node's end
+	over, cancel := context.WithCancel(context.Background())
+	cancel() // no time for a handover
+	released := s.release(over)
+	return errors.Join(<-cutOff, released)
+}
+
+// Serves returns nil if the node is a member, and has applied what its leader has committed.
+func (g *Guest) Serves(ctx context.Context) error {
+	s := g.current()
+	if s.stopping.Load() {
+		return errors.New("the node is healing or stopping")
+	}
+	node := s.node.Load()
+	if why := s.lacks.Load(); why != nil && node.ClusterID() == "" {
+		return errors.New("the node is in no cluster yet: " + *why)
+	}
+	if err := node.Ready(); err != nil {
+		return err
+	}
+	// The SDK's writes have receipts only from level 1 on. An old member may hold the level back.
+	limit, cancel := context.WithTimeout(ctx, firstLevelTime)
+	defer cancel()
+	_ = node.NeedLevel(limit, 1)
+	return node.Freshen(ctx)
+}
+
+// firstLevelTime is far more than a new cluster needs to reach its feature level.
+const firstLevelTime = 2 * time.Second
+
+// Addr returns the address that the node tells others for the port of a setting, such as resp-addr.
+// It is empty if the node has no such port.
+func (g *Guest) Addr(setting string) string {
+	switch s := g.current(); setting {
+	case "resp-addr":
+		return s.advertised.resp
+	case "http-addr":
+		return s.advertised.http
+	case "peer-addr":
+		return s.advertised.peer
+	case "gossip-addr":
+		return s.node.Load().GossipAddr()
+	case "etcd-addr":
+		_, addr, _ := strings.Cut(s.etcd.url, "://")
+		return addr
+	}
+	return ""
+}
+
+// RespListener returns where this machine reaches the RESP port. A healing may change that.
+func (g *Guest) RespListener() string { return g.current().resp.Addr().String() }
+
+// initPause is the mean time between two tries to found a cluster. The pauses are random, because
+// two nodes that try at the same moment stop each other.
+const initPause = 400 * time.Millisecond
+
+// initCluster founds a cluster when all nodes of Join have met, unless one of them knows a cluster.
+func (s *Server) initCluster(ctx context.Context) {
+	node := s.node.Load()
+	for wait.For(ctx, initPause/2+rand.N(initPause)) {
+		result, err := node.Init(ctx, 0)
+		if err != nil || result.Done { // it refuses only a read replica
+			s.lacks.Store(nil)
+			return
+		}
+		s.lacks.Store(&result.Message)
+	}
+}

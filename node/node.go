@@ -1,0 +1,193 @@
+// Package node runs a replicated raftcask node in the caller's process.
+//
+//	n, err := node.Start(ctx, node.Config{Dir: "data"})
+//	defer n.Close()
+//	visits, err := n.Client().Incr(ctx, "visits")
+//
+// The node is the one that "raftcask serve" runs, with the same data, settings and guarantees. With
+// Addr and Join, copies of a program form a cluster, also together with "raftcask serve". Package
+// nodetest starts a cluster for a test.
+//
+// A node never ends the process, handles no signal, sets no limit of Go's runtime, registers
+// nothing globally, and takes no setting from the environment. When it cannot go on safely, it
+// stops, and Wait and Close return the cause.
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"time"
+
+	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/internal/server"
+	"github.com/raftcask/raftcask/internal/sys/wait"
+)
+
+// Node is a running node. Its methods are safe for concurrent use.
+type Node struct {
+	server      *server.Guest
+	client      *client.Client
+	log         *slog.Logger
+	flushLog    func()
+	stopTimeout time.Duration
+
+	close    context.CancelFunc // tells run to stop the node
+	ended    chan struct{}      // closed when the node serves no more, or is about to stop
+	cause    error              // why it has ended by itself; valid when ended is closed
+	released chan struct{}      // closed when run has returned
+	unclean  error              // what went wrong meanwhile; valid when released is closed
+}
+
+// Start starts a node, and returns when its data is loaded and its ports are open. The node may be
+// in no cluster yet; see Ready. ctx limits only the start, which waits while a member's data is
+// damaged and it may not heal yet. After an error, nothing is left open.
+func Start(ctx context.Context, cfg Config) (*Node, error) {
+	if ctx.Err() != nil {
+		return nil, fmt.Errorf("node: %w", context.Cause(ctx))
+	}
+	o, flushLog, err := cfg.options()
+	if err != nil {
+		return nil, fmt.Errorf("node: %w", err)
+	}
+	defer flushLog()
+	guest, err := server.StartGuest(ctx, o.Config)
+	if err != nil {
+		return nil, fmt.Errorf("node: %w", err)
+	}
+	n := &Node{
+		server: guest, log: o.Logger, flushLog: flushLog, stopTimeout: o.StopTimeout,
+		ended: make(chan struct{}), released: make(chan struct{}),
+	}
+	if n.client, err = n.newClient(cfg.Client, o.Password); err != nil {
+		return nil, errors.Join(fmt.Errorf("node: Config.Client: %w", err), n.stop())
+	}
+	var running context.Context
+	running, n.close = context.WithCancel(context.Background())
+	go n.run(running)
+	return n, nil
+}
+
+var errOtherNode = errors.New("the client of an embedded node uses only that node")
+
+// newClient returns a client that reaches this node alone. The Redis ports of the other nodes may
+// be on their own machines' loopback, where this machine has other programs.
+func (n *Node) newClient(options client.Options, password string) (*client.Client, error) {
+	own := n.Addr("resp-addr")
+	options.Addrs = []string{own}
+	options.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if addr != own {
+			return nil, errOtherNode
+		}
+		return new(net.Dialer).DialContext(ctx, network, n.server.RespListener())
+	}
+	if options.Username == "" && options.Password == "" {
+		options.Password = password
+	}
+	return client.New(options)
+}
+
+var errLeft = errors.New("it has left its cluster, and its data directory cannot be used again")
+
+// run ends the node when ctx ends, or when the node must not go on.
+func (n *Node) run(ctx context.Context) {
+	defer close(n.released)
+	end := n.stop
+	err := n.server.Wait(ctx)
+	switch {
+	case err != nil:
+		n.log.Error(err.Error())
+		n.cause, end = fmt.Errorf("node: %w", err), n.server.Abort
+	case ctx.Err() == nil:
+		n.cause = fmt.Errorf("node: %w", errLeft)
+	}
+	close(n.ended)
+	_ = n.client.Close() // never fails
+	n.unclean = end()
+}
+
+func (n *Node) stop() error {
+	limit, cancel := context.WithTimeout(context.Background(), n.stopTimeout)
+	defer cancel()
+	return n.server.Stop(limit)
+}
+
+// Client returns a client that sends all its commands to this node, which passes them on to the
+// leader. Each call returns the same client. It is closed when the node ends.
+func (n *Node) Client() *client.Client { return n.client }
+
+// readyPause is the time between two looks of Ready.
+const readyPause = 10 * time.Millisecond
+
+// Ready waits until the node is in a cluster that has a leader, and has caught up with it. If ctx
+// ends first, the error says what the node waits for. A call of the client waits too, but only for
+// its time-out.
+func (n *Node) Ready(ctx context.Context) error {
+	var missing error
+	for {
+		select {
+		case <-n.ended:
+			return n.endError()
+		default:
+		}
+		err := n.server.Serves(ctx)
+		if err == nil {
+			return nil
+		}
+		if missing == nil || ctx.Err() == nil {
+			missing = err
+		}
+		if !wait.For(ctx, readyPause) {
+			return fmt.Errorf("node: not ready: %w (%w)", missing, context.Cause(ctx))
+		}
+	}
+}
+
+func (n *Node) endError() error {
+	if n.cause != nil {
+		return n.cause
+	}
+	return errors.New("node: closed")
+}
+
+// Wait returns why the node has ended by itself: a sync has failed or hangs, its data is damaged
+// and cannot heal, or it has left its cluster. The other nodes go on without it. Call Close then,
+// and Start when the cause is cured. Wait returns nil when ctx ends or Close is called.
+func (n *Node) Wait(ctx context.Context) error {
+	select {
+	case <-n.ended:
+		return n.cause
+	case <-ctx.Done():
+		return nil
+	}
+}
+
+// Addr returns the address of the port that a setting names: "resp-addr", "http-addr", "etcd-addr",
+// "peer-addr" or "gossip-addr". It is empty if the node has no such port. A port that the system
+// has chosen changes with each start, and when the node heals.
+func (n *Node) Addr(setting string) string { return n.server.Addr(setting) }
+
+// Close hands the leadership over, and frees the ports, the files and the memory. The node stays a
+// member of its cluster. If it has ended by itself, Close returns the cause. Close may be called
+// more than once.
+//
+// If a disk hangs, Close returns an error after the setting stop-timeout. The data directory then
+// stays locked until the disk answers.
+func (n *Node) Close() error {
+	defer n.flushLog()
+	n.close()
+	<-n.ended
+	limit := time.NewTimer(n.stopTimeout)
+	defer limit.Stop()
+	select {
+	case <-n.released:
+	case <-limit.C:
+		return errors.Join(n.cause, fmt.Errorf("node: not stopped after %v (stop-timeout); it goes on stopping in the background", n.stopTimeout))
+	}
+	if n.cause == nil && n.unclean != nil {
+		return fmt.Errorf("node: close: %w", n.unclean)
+	}
+	return n.cause
+}
