@@ -80,9 +80,6 @@ type Config struct {
 	// delays no write, and cannot replace a lost voter. A voter that is restarted with this option
 	// keeps its vote. A read replica that is restarted without it becomes a standby.
 	NonVoter bool
-	// NewVolume says that the volume of Dir was made for this start, so no other one can be mounted
-	// late. The node then takes the place of a silent member with its name without Timing.Replace.
-	NewVolume bool
 	// Voters is the highest number of voters, which must be odd; default 5. Founders may vote even
 	// if there are more of them. Further nodes are standbys, which replace lost voters. More voters
 	// survive more failures, but each write waits for more disks.
@@ -113,8 +110,8 @@ type Config struct {
 	Engine      bitcask.Options // Replicated and Ordered are set by Open
 	Logger      *slog.Logger    // default slog.Default()
 	// OnFatal is called at most once, from any goroutine, when the node must stop: a sync has
-	// failed or hangs, data is damaged, or an invariant is broken. It should end the process. The
-	// default logs the error and calls os.Exit(1).
+	// failed or hangs, data is damaged, or an invariant is broken. It should end the process, or
+	// cut the node off from its peers and close it. The default logs the error and calls os.Exit(1).
 	OnFatal func(error)
 	// OnHeal is called at most once, when the leader has allowed this node to heal (heal.go). It must
 	// not block. The owner then closes the node, calls datadir.BeginHealing, and opens the node

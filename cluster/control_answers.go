@@ -69,7 +69,7 @@ func (req stateRequest) answer(ctx context.Context, n *Node, _ string, a *stateA
 			a.Upgrade = &id.Upgrade
 		}
 		a.LevelWaits = n.levels.ask(*cmp.Or(req.Need, &wayback.Need{Level: a.Level + 1}))
-		a.Disk, a.NewVolume = n.diskState(), n.cfg.NewVolume
+		a.Disk, a.NewVolume = n.diskState(), n.cfg.Host.NewVolume
 		if h := id.Healing; h != nil {
 			a.Replaces = h.Replaces
 		}

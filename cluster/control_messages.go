@@ -47,7 +47,7 @@ type (
 		Clocks     clock.Reading    `json:"clocks,omitzero"`
 		Disk       *DiskState       `json:"disk,omitempty"`
 		Replaces   string           `json:"replaces,omitempty"`    // the id whose place a leader has promised to this node
-		NewVolume  bool             `json:"new_volume,omitempty"`  // as in Config
+		NewVolume  bool             `json:"new_volume,omitempty"`  // as in host.Host
 		Level      int              `json:"level,omitempty"`       // as in Status
 		LevelWaits string           `json:"level_waits,omitempty"` // as in Status
 		Promised   int              `json:"promised,omitempty"`    // identity.Format

@@ -396,7 +396,7 @@ func TestNodeWithANewVolumeTakesItsOldPlaceAtOnce(t *testing.T) {
 	withRack(t, 3, func(cfg *Config) { cfg.Timing.Replace = 10 * time.Minute }, func(r *rack) {
 		m := r.roles()[1]
 		r.kill(m)
-		m.disk, m.change = simdisk.NewMem(), func(cfg *Config) { cfg.NewVolume = true }
+		m.disk, m.change = simdisk.NewMem(), func(cfg *Config) { cfg.Host.NewVolume = true }
 		began := time.Now()
 		r.start(m)
 		if r.awaitWhole(); time.Since(began) > 30*time.Second {

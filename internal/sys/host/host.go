@@ -15,6 +15,9 @@ import (
 type Host struct {
 	// FS has all files in the data directory, except for the votes.
 	FS vfs.FS
+	// NewVolume says that the volume of the data directory was made for this start, so no other one
+	// can be mounted late. The node then takes the place of a silent member with its name at once.
+	NewVolume bool
 	// OpenVotes opens the file with raft's term and vote. BoltDB cannot use FS: it maps a real file.
 	OpenVotes func(path string) (Votes, error)
 	// Network has all ports of the node.
