@@ -47,7 +47,7 @@ SIM           ?= 10m
 # and nodes share no disk).
 ETCD_VERSION  := v3.7.4
 ETCD          ?= $(BIN)/etcd-$(ETCD_VERSION)
-# VALKEY is the path of a valkey-server 9. With it, bench-collections and bench-jobs also measure beside
+# VALKEY is the path of a valkey-server, 8 or later. With it, bench-collections and bench-jobs also measure beside
 # a Valkey with two replicas whose clients send WAITAOF.
 VALKEY        ?=
 # make bench-conditions compares with this release, unless BEFORE names a binary.

@@ -133,7 +133,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs.StringVar(&o.raftcask, "raftcask", "../bin/raftcask", "the binary to measure")
 	fs.StringVar(&o.before, "before", "", "compare with this binary, an earlier build, instead of etcd and Redis")
 	fs.StringVar(&o.etcd, "etcd", "etcd", "the binary of etcd")
-	fs.StringVar(&o.valkey, "valkey", "", "the binary of Valkey 9; with it, -collections and -jobs also measure beside a Valkey with replicas and WAITAOF")
+	fs.StringVar(&o.valkey, "valkey", "", "the binary of Valkey 8 or later; with it, -collections and -jobs also measure beside a Valkey with replicas and WAITAOF")
 	fs.StringVar(&o.dir, "dir", ".", "where the data directories are made: the disk to measure")
 	fs.StringVar(&o.out, "out", "", "result file (default results/compare.md, or the name of the benchmark; no compare.md with -before)")
 	fs.IntVar(&o.port, "port", 17379, "first port of raftcask; the other systems listen above it")
