@@ -374,9 +374,10 @@ func (c *session) command(args [][]byte) {
 		c.failed = errHTTP
 		return
 	case command.IsWord(args[0], "EXEC") && len(args) > 1: // such an EXEC also ends the transaction
-		c.finishBatch()
-		c.tx = transaction{}
-		c.reply(command.Err("EXECABORT Transaction discarded because of: wrong number of arguments for 'exec' command"))
+		c.refuseExec(command.Err("EXECABORT Transaction discarded because of: wrong number of arguments for 'exec' command"))
+		return
+	case c.tx.open && isExec(args):
+		c.refuseExec(*refused)
 		return
 	default:
 		c.refuse(*refused)

@@ -72,6 +72,25 @@ func (c *session) refuse(r command.Reply) {
 	c.reply(r)
 }
 
+// isExec reports whether a command is EXEC, alone or inside ONCE.
+func isExec(args [][]byte) bool {
+	if len(args) > 3 && command.IsWord(args[0], "ONCE") {
+		args = args[3:]
+	}
+	return command.IsWord(args[0], "EXEC")
+}
+
+// refuseExec answers an EXEC that will not run, and ends the transaction as DISCARD does. The client
+// takes it for ended, so its next commands must not be queued.
+func (c *session) refuseExec(r command.Reply) {
+	c.finishBatch()
+	if c.tx.open {
+		c.useDB(c.tx.db)
+	}
+	c.tx = transaction{}
+	c.reply(r)
+}
+
 func (c *session) queue(r dispatch.Request) {
 	spec, args := r.Spec(), r.Args()
 	if spec.Is(command.NotInTransaction) || r.Once() {

@@ -31,6 +31,19 @@ func TestTransactionIsOneCall(t *testing.T) {
 	dial(t, srv).ask("GET a", "$1\r\n2\r\n")
 }
 
+// A node also refuses a valid ONCE, while it has no data and reaches no leader.
+func TestRefusedExecEndsTheTransaction(t *testing.T) {
+	c := dial(t, start(t, Config{}, newFake()))
+	for _, exec := range []string{"ONCE slot 0 EXEC", "EXEC now"} {
+		c.send("MULTI\r\nSET a 1\r\n" + exec + "\r\nEXISTS a\r\n")
+		c.expect("+OK\r\n+QUEUED\r\n")
+		if reply := c.next(); reply[0] != '-' {
+			t.Errorf("%s got %q", exec, reply)
+		}
+		c.expect(":0\r\n")
+	}
+}
+
 // TestSecondWatchForgetsNothing: what others have written since the first WATCH still makes EXEC
 // fail.
 func TestSecondWatchForgetsNothing(t *testing.T) {
