@@ -1,0 +1,256 @@
+// Package model says which replies the only writer of some keys must get.
+//
+//	m := model.New("c1/")
+//	err := m.Explain(steps) // for each pipeline, in order
+//
+// The model runs the code of package command on a map, so it shares nothing with the log, the
+// proposer, the engine or the ways between nodes. Two things keep it from sharing every mistake of
+// that code. It stores values in the plain forms of an earlier feature level, without pieces and
+// write buffers. And it checks the main commands on collections with slices (laws.go).
+//
+// replies.go has the replies that depend on chance, on the time or on other clients.
+package model
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/command/commandtest"
+	"github.com/raftcask/raftcask/command/eval"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/tests/integration/harness"
+	"github.com/raftcask/raftcask/tests/sim/grammar"
+)
+
+// MaxValueBytes is the limit that the nodes must have too.
+const MaxValueBytes = 1 << 20
+
+// plainLevel is the last feature level at which each value has only one form.
+const plainLevel = keyspace.LevelPieces - 1
+
+// Model has the keys with one prefix, in all databases. It is not safe for concurrent use.
+type Model struct {
+	prefix  string
+	mem     *commandtest.Memory
+	scripts *eval.Engine
+}
+
+// New returns a model without keys.
+func New(prefix string) *Model {
+	m := &Model{scripts: eval.New(eval.Limits{MemoryBytes: 4 << 30})} // with little, Go's real heap would matter
+	m.Reset(prefix)
+	return m
+}
+
+// Reset empties the model, and gives it a prefix.
+func (m *Model) Reset(prefix string) {
+	m.prefix, m.mem = prefix, commandtest.New()
+	m.mem.Scripts, m.mem.MaxValueBytes = m.scripts, MaxValueBytes
+}
+
+// Outcome is what a client was told of a step.
+type Outcome uint8
+
+// The outcomes.
+const (
+	Unknown  Outcome = iota
+	Refused          // it has had no effect
+	Applied          // but its reply is lost
+	Answered         // Step.Reply has the reply
+)
+
+// Step is one command, or one transaction.
+type Step struct {
+	DB       int
+	Commands [][]string
+	Atomic   bool // the commands stand between MULTI and EXEC
+	Outcome  Outcome
+	Reply    any // as harness.Redis returns it
+
+	// Explain sets these, unless the outcome of an earlier step is unknown.
+	AddsNothing bool // the step has got OOM, and would have added nothing to the index
+	GaveUp      bool // it is a wait that has got nil, although there was something to take
+}
+
+// Writes reports whether the step may change data.
+func (s *Step) Writes() bool {
+	return slices.ContainsFunc(s.Commands, func(args []string) bool { return grammar.Row(args).Class == command.Write })
+}
+
+func (s *Step) String() string {
+	var commands []string
+	for _, args := range s.Commands {
+		commands = append(commands, fmt.Sprintf("%.40q", args[:min(len(args), 14)]))
+	}
+	text := strings.Join(commands, " ")
+	if s.Atomic {
+		text = "MULTI " + text + " EXEC"
+	}
+	return text
+}
+
+// ErrBlind means that the model cannot follow, because a reply is lost that chance has decided.
+var ErrBlind = errors.New("the effect of a command is unknown")
+
+// Explain runs steps that were sent in this order, and returns how the replies differ from the
+// model's. It tries each write of unknown outcome both ways, and keeps the first way that fits.
+// Another one may fit as well, so the caller must then leave these keys.
+func (m *Model) Explain(steps []*Step) error { return m.explain(steps, true) }
+
+func (m *Model) explain(steps []*Step, certain bool) error {
+	for i, s := range steps {
+		switch {
+		case s.Outcome == Refused:
+			text, _ := s.Reply.(harness.RedisError)
+			s.AddsNothing = certain && strings.HasPrefix(string(text), "OOM ") && m.addsNothing(s)
+		case s.Outcome == Unknown && s.Writes():
+			return m.explainBothWays(s, steps[i+1:])
+		case s.Outcome != Unknown:
+			if err := m.apply(s); err != nil {
+				return err
+			}
+			s.GaveUp = s.GaveUp && certain
+		}
+	}
+	return nil
+}
+
+func (m *Model) explainBothWays(unknown *Step, rest []*Step) error {
+	var with error
+	m.mem.Try(func() (keep bool) {
+		if with = m.apply(unknown); with == nil {
+			with = m.explain(rest, false)
+		}
+		return with == nil
+	})
+	if with == nil || errors.Is(with, ErrBlind) {
+		return with
+	}
+	without := m.explain(rest, false)
+	if without == nil || errors.Is(without, ErrBlind) {
+		return without
+	}
+	return fmt.Errorf("if %v was applied: %.600w; if not: %.600w", unknown, with, without)
+}
+
+// apply runs a step, and compares its reply if there is one.
+func (m *Model) apply(s *Step) error {
+	replies, _ := s.Reply.([]any)
+	if !s.Atomic {
+		replies = []any{s.Reply}
+	}
+	if s.Outcome == Answered && len(replies) != len(s.Commands) {
+		return fmt.Errorf("%v got %.200s", s, show(s.Reply))
+	}
+	for i, args := range s.Commands {
+		var err error
+		switch {
+		case s.Outcome != Answered && byChance(args):
+			return ErrBlind
+		case s.Outcome != Answered:
+			m.run(s.DB, args)
+		case !s.Atomic && s.Reply == nil && waits(args):
+			s.GaveUp = m.try(s.DB, args) != nil
+		default:
+			err = m.compare(s.DB, args, replies[i])
+		}
+		if err != nil {
+			return fmt.Errorf("%v in database %d: %w", &Step{Commands: [][]string{args}}, s.DB, err)
+		}
+	}
+	return nil
+}
+
+func waits(args []string) bool {
+	row := grammar.Row(args)
+	return row.InCategory("blocking") && (row.Group != "stream" || slices.Contains(args, "BLOCK"))
+}
+
+// Dump returns what DUMP answers for a key, or "".
+func (m *Model) Dump(db int, key string) string {
+	payload, _ := m.run(db, []string{"DUMP", key}).(string)
+	return payload
+}
+
+// try returns the reply to a command, and takes its effects back.
+func (m *Model) try(db int, args []string) (reply any) {
+	m.mem.Try(func() (keep bool) {
+		reply = m.run(db, args)
+		return false
+	})
+	return reply
+}
+
+// run returns the reply to a command. A command that gets an error has no effect.
+func (m *Model) run(db int, args []string) any {
+	call := command.Call{Spec: grammar.Row(args), Args: grammar.Bytes(args), DB: db}
+	reply := m.runAt(plainLevel, call)
+	if reply.IsErr() && strings.Contains(reply.Text(), "feature level") {
+		reply = m.runAt(keyspace.KnownLevel, call)
+	}
+	return inRESP2(reply)
+}
+
+func (m *Model) runAt(level int, call command.Call) (reply command.Reply) {
+	_ = m.mem.Put(keyspace.Level, keyspace.FormatLevel(level), 0) // the value is short
+	if call.Spec.Class != command.Write {
+		return m.mem.Exec([]command.Call{call})[0]
+	}
+	m.mem.Try(func() (keep bool) {
+		reply = m.mem.Exec([]command.Call{call})[0]
+		return !reply.IsErr()
+	})
+	return reply
+}
+
+// addsNothing reports whether a step would certainly add no record and no expiry time to a node's
+// index. A node cuts large values into other records than the model, so these do not count.
+func (m *Model) addsNothing(s *Step) (nothing bool) {
+	before := m.records()
+	m.mem.Try(func() (keep bool) {
+		for _, args := range s.Commands {
+			if byChance(args) {
+				return false
+			}
+			m.run(s.DB, args)
+		}
+		nothing = true
+		for key, now := range m.records() {
+			was, existed := before[key]
+			same := existed && now == was
+			overwritten := existed && isOneRecord(was) && isOneRecord(now) && (now.ExpireAt == 0 || was.ExpireAt != 0)
+			nothing = nothing && (same || overwritten)
+		}
+		return false
+	})
+	return nothing
+}
+
+// records leaves out those that a node takes even in a full memory.
+func (m *Model) records() map[string]command.Meta {
+	all := map[string]command.Meta{}
+	m.mem.Scan(0, m.mem.Len(), func(key []byte, meta command.Meta) {
+		if meta.Kind != keyspace.Trash && string(key) != string(keyspace.Level) {
+			all[string(key)] = meta
+		}
+	})
+	return all
+}
+
+func isOneRecord(meta command.Meta) bool {
+	if meta.Kind == keyspace.String {
+		return meta.ValueLen < 32<<10
+	}
+	return meta.Kind.Collection() && meta.Kind&keyspace.HasNodes == 0 && meta.ValueLen < 512
+}
+
+// Audit returns commands that read all of a key, whatever its type.
+func Audit(key string) [][]string {
+	return [][]string{
+		{"PTTL", key}, {"GET", key}, {"LRANGE", key, "0", "-1"}, {"HGETALL", key}, {"SMEMBERS", key},
+		{"ZRANGE", key, "0", "-1", "WITHSCORES"}, {"XRANGE", key, "-", "+"},
+	}
+}

@@ -1,0 +1,81 @@
+package model
+
+import (
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/tests/integration/harness"
+	"github.com/raftcask/raftcask/tests/sim/grammar"
+)
+
+func step(line string, outcome Outcome, reply any) *Step {
+	return &Step{Commands: [][]string{strings.Fields(line)}, Outcome: outcome, Reply: reply}
+}
+
+func TestOnlyRightHistoriesAreExplained(t *testing.T) {
+	set := func(outcome Outcome) *Step { return step("SET k 1", outcome, harness.OK) }
+	get := func(reply any) *Step { return step("GET k", Answered, reply) }
+	for name, c := range map[string]struct {
+		steps []*Step
+		right bool
+	}{
+		"a write is read":                {[]*Step{set(Answered), get("1")}, true},
+		"an acknowledged write is lost":  {[]*Step{set(Answered), get(nil)}, false},
+		"a write without reply is lost":  {[]*Step{set(Applied), get(nil)}, false},
+		"a refused write is applied":     {[]*Step{set(Refused), get("1")}, false},
+		"an unknown write is applied":    {[]*Step{set(Unknown), get("1")}, true},
+		"an unknown write is not":        {[]*Step{set(Unknown), get(nil)}, true},
+		"an unknown write counts twice":  {[]*Step{step("INCR k", Unknown, nil), get("2")}, false},
+		"unknown writes change places":   {[]*Step{set(Unknown), step("APPEND k 2", Unknown, nil), get("21")}, false},
+		"an error has no reason":         {[]*Step{get(harness.RedisError("ERR no"))}, false},
+		"a pop takes what is not there":  {[]*Step{step("SADD s a", Answered, int64(1)), step("SPOP s", Answered, "b")}, false},
+		"a time to live is far too long": {[]*Step{step("SETEX k 86400 v", Answered, harness.OK), step("TTL k", Answered, int64(172800))}, false},
+	} {
+		if err := New("").Explain(c.steps); (err == nil) != c.right {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestRefusedStepSaysWhetherItAddsToTheIndex(t *testing.T) {
+	for line, nothing := range map[string]bool{
+		"SET k 2": true, "DEL k l": true, "GET new": true, "RPOP l": true, "SET new 1 XX": true,
+		"SET new 1": false, "EXPIRE k 1000": false, "RENAME k longer": false,
+	} {
+		refused := step(line, Refused, harness.RedisError("OOM no"))
+		err := New("").Explain([]*Step{step("SET k 1", Applied, nil), step("RPUSH l a b", Applied, nil), refused})
+		if err != nil || refused.AddsNothing != nothing {
+			t.Errorf("%s adds nothing: %t (%v)", line, refused.AddsNothing, err)
+		}
+	}
+}
+
+// A second map, with the forms of the highest feature level, stands for a cluster here.
+func TestModelAgreesWithTheHighestLevel(t *testing.T) {
+groups:
+	for i, group := range grammar.Groups() {
+		for _, size := range []int{4, 150, 2600} {
+			m, node := New("p/"), New("p/")
+			s := grammar.New(rand.New(rand.NewPCG(uint64(i), uint64(size))), grammar.Options{
+				Prefix: "p/", Databases: []int{0, 1}, Groups: []string{group}, Size: size,
+				Dump: func(key string) string { return m.Dump(0, key) },
+			})
+			for n := range 120 {
+				commands := [][]string{s.Next()}
+				if n%40 == 0 {
+					commands = s.Refill()
+				}
+				for _, args := range commands {
+					reply := node.runAt(keyspace.KnownLevel, command.Call{Spec: grammar.Row(args), Args: grammar.Bytes(args)})
+					if err := m.Explain([]*Step{{Commands: [][]string{args}, Outcome: Answered, Reply: inRESP2(reply)}}); err != nil {
+						t.Errorf("%d members: %v", size, err)
+						continue groups
+					}
+				}
+			}
+		}
+	}
+}
