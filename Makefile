@@ -140,7 +140,7 @@ test-console: programs
 	cd tests/software/console && RAFTCASK_BUILT=$(BUILT) go test -vet=off -count=1 -timeout 20m .
 
 test-sim:
-	cd tests/sim && go test -vet=off -count=1 -timeout 20m .
+	cd tests/sim && go test -vet=off -count=1 -timeout 20m . ./grammar ./ledger ./model ./refusal ./rest
 
 test-others: programs
 	CGO_ENABLED=1 RAFTCASK_RACE=1 go test -race -vet=off -count=1 -run '^Test($(RACED_SCENARIOS))$$' ./tests/integration
@@ -168,7 +168,7 @@ lint: lint-console ## golangci-lint, pinned and installed when missing; tsc and 
 	  mv $(BIN)/golangci-lint $(BIN)/golangci-lint-$(LINT_VERSION); }
 	$(LINT) run ./...
 	$(LINT) run --tests=false --build-tags faults ./cmd/internal/program/serve ./internal/sys/vfs # files that only the integration tests build
-	$(LINT) run --tests=false --build-tags simulation ./bitcask ./cluster ./cluster/internal/confirm ./cmd/simulation ./internal/server # files that only the simulation builds
+	$(LINT) run --tests=false --build-tags simulation ./bitcask ./cluster ./cluster/internal/confirm ./cmd/simulation ./fsm ./internal/server # files that only the simulation builds
 	go run ./tests/typecheck linux/386 ./... # an int has 32 bits there
 	go run ./tests/typecheck windows/amd64 ./bitcask/...
 	cd bench && $(LINT) run --config ../.golangci.yml ./...

@@ -120,6 +120,9 @@ func (g *Group) Snapshot(trailing uint64) {
 	}
 }
 
+// DropLogCache makes a follower need a snapshot as soon as the log lacks its entries.
+func (g *Group) DropLogCache() { g.logs.DropCache() }
+
 // TellToLead sends a voter the last message of a transfer.
 func (g *Group) TellToLead(id string) {
 	if s := g.instance(); s != nil && id != g.nodeID && slices.Contains(g.Voters(), id) {

@@ -17,14 +17,15 @@ import (
 	"github.com/raftcask/raftcask/tests/sim/report"
 )
 
-// runLimit ends a run whose clock stands still. An ordinary run takes half a minute.
+// runLimit ends a run whose clock stands still. A broad run takes half a minute.
 const runLimit = 10 * time.Minute
 
 // outcome is a finished run.
 type outcome struct {
 	report.Run
 	seed uint64
-	log  string // the path of the nodes' log, if it was kept
+	log  string        // the path of the nodes' log, if it was kept
+	cost time.Duration // of a processor
 }
 
 // run simulates one seed. Each run has a process of its own, because dead nodes leave their
@@ -46,6 +47,9 @@ func (p program) run(search context.Context, seed uint64, keepLog bool) (outcome
 		return o, err
 	}
 	out, err := cmd.Output()
+	if cmd.ProcessState != nil {
+		o.cost = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
+	}
 	_, text, reported := bytes.Cut(out, []byte(report.Marker))
 	switch {
 	case search.Err() != nil || interrupted(cmd.ProcessState):

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/raftcask/raftcask/tests/sim/report"
 )
 
 var (
@@ -56,21 +58,21 @@ func TestSeedsThatOnceFailed(t *testing.T) {
 }
 
 var keptSeeds = map[string]uint64{
-	"a serializable read misses the client's own write": 1,
-	"an outage closes a watch for good":                 4,
-	"followers cannot connect to their leader":          10,
-	"a rebooted leader does not reset a write":          614595686763,
-	"a holder that is cut off from the leader gives up": 847155236379,
-	"a slow disk ends its node":                         1011,
-	"a slow leader refuses a worker":                    730551207,
-	"a rebooted leader is elected again":                673643466675,
-	"a distant node that lags refuses a renewal":        864413552051,
-	"a slow leader delays its distant successor":        864413552160,
-	"a job from a full disk is lost with its leader":    864413552442,
-	"a judge misses the stalls of a distant leader":     261652002019, // also: a central leader that gets no large packets stays
-	"a busy leader that gets no large packets stays":    616567816238,
-	"a follower's small write waits for its users":      371735296913,
-	"a follower's hang delays the end of a lease":       895224859695,
+	"a serializable read misses the client's own write": report.Broad + 1,
+	"an outage closes a watch for good":                 report.Broad + 4,
+	"followers cannot connect to their leader":          report.Broad + 10,
+	"a rebooted leader does not reset a write":          report.Broad + 614595686763,
+	"a holder that is cut off from the leader gives up": report.Broad + 847155236379,
+	"a slow disk ends its node":                         report.Broad + 1011,
+	"a slow leader refuses a worker":                    report.Broad + 730551207,
+	"a rebooted leader is elected again":                report.Broad + 673643466675,
+	"a distant node that lags refuses a renewal":        report.Broad + 864413552051,
+	"a slow leader delays its distant successor":        report.Broad + 864413552160,
+	"a job from a full disk is lost with its leader":    report.Broad + 864413552442,
+	"a judge misses the stalls of a distant leader":     report.Broad + 261652002019, // also: a central leader that gets no large packets stays
+	"a busy leader that gets no large packets stays":    report.Broad + 616567816238,
+	"a follower's small write waits for its users":      report.Broad + 371735296913,
+	"a follower's hang delays the end of a lease":       report.Broad + 895224859695,
 }
 
 func TestSeedGivesTheSameTrace(t *testing.T) {

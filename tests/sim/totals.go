@@ -13,6 +13,7 @@ import (
 type totals struct {
 	runs, failures, operations int
 	time                       time.Duration
+	costs                      []time.Duration // of a processor, for each run
 	faults, commands, rare     map[string]int
 	judged, excused, objected  map[string]int // by judge
 }
@@ -26,6 +27,7 @@ func newTotals() *totals {
 
 func (t *totals) add(o outcome) {
 	t.runs, t.time, t.operations = t.runs+1, t.time+o.Time, t.operations+o.Operations
+	t.costs = append(t.costs, o.cost)
 	for to, from := range map[*map[string]int]map[string]int{
 		&t.faults: o.Faults, &t.commands: o.Commands, &t.rare: o.Rare, &t.judged: o.Judged, &t.excused: o.Excused,
 	} {
@@ -59,6 +61,9 @@ func (t *totals) table() string {
 	for _, name := range slices.Sorted(maps.Keys(t.judged)) {
 		fmt.Fprintf(&b, "%8d %8d %8d %s\n", t.judged[name], t.excused[name], t.objected[name], name)
 	}
+	if costs := slices.Sorted(slices.Values(t.costs)); len(costs) > 0 {
+		fmt.Fprintf(&b, "half of the runs took a processor for %.1f s at most, and nine in ten for %.1f s\n", costs[len(costs)/2].Seconds(), costs[len(costs)*9/10].Seconds())
+	}
 	return b.String()
 }
 
@@ -74,11 +79,11 @@ func (t *totals) summary() string {
 const (
 	// enoughTime is the cluster time in which every rare state must have been reached, and every
 	// command of the operator must have succeeded.
-	enoughTime = 4 * time.Hour
+	enoughTime = 12 * time.Hour
 	// In judgesTime of cluster time, each judge must have judged leastJudged cases.
-	judgesTime, leastJudged = 2 * time.Hour, 10
+	judgesTime, leastJudged = 6 * time.Hour, 10
 	// One of seldomJudges must have judged a case for each seldomTime instead.
-	seldomTime = 6 * time.Hour
+	seldomTime = 12 * time.Hour
 	// A judge that has excused manyExcused cases must have judged more, however short the search
 	// is.
 	manyExcused = 100

@@ -32,4 +32,5 @@ var changes = slices.Concat(
 	heldChanges,
 	longChanges,
 	judgedChanges,
+	focusedChanges,
 )

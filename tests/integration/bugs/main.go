@@ -94,7 +94,7 @@ func build(ctx context.Context, dir string, chosen []change) error {
 	}
 	tested := slices.DeleteFunc(slices.Clone(chosen), func(c change) bool { return c.test == simulation })
 	if len(tested) < len(chosen) { // compiles once, for all searches
-		if out, err := simulate(ctx, dir, "", "-runs", "1"); err != nil {
+		if out, err := simulate(ctx, dir, "", "-first", "2", "-runs", "1"); err != nil {
 			return fmt.Errorf("the simulation without a change: %w\n%s", err, out)
 		}
 	}

@@ -50,9 +50,13 @@ func simulatedChanges() (list []change) {
 	return list
 }
 
+// broadSeeds is the first of the seeds that have broad plans (report.Broad). Most bugs of
+// replication need faults of several kinds at once.
+const broadSeeds = "1000000000000001"
+
 // simulate runs the simulation with the changes that the overlay in dir has.
 func simulate(ctx context.Context, dir, bug string, flags ...string) ([]byte, error) {
-	args := slices.Concat([]string{"run", ".", "-overlay", filepath.Join(dir, "overlay.json"), "-first", "1", "-workers", "1", "-failfast"}, flags)
+	args := slices.Concat([]string{"run", ".", "-overlay", filepath.Join(dir, "overlay.json"), "-workers", "1", "-failfast"}, flags)
 	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Dir, cmd.Env = "tests/sim", append(os.Environ(), "RAFTCASK_BUG="+bug)
 	return cmd.CombinedOutput()
@@ -60,7 +64,11 @@ func simulate(ctx context.Context, dir, bug string, flags ...string) ([]byte, er
 
 // search runs one seed after the other until one fails. Without a change, these seeds pass.
 func (c change) search(ctx context.Context, dir string) (caught bool, verdict string) {
-	out, _ := simulate(ctx, dir, strings.TrimPrefix(c.name, simulatedPrefix), "-runs", "60") // the output says how it ended
+	first := broadSeeds
+	if slices.ContainsFunc(focusedChanges, func(focused change) bool { return focused.name == c.name }) {
+		first = "2"
+	}
+	out, _ := simulate(ctx, dir, strings.TrimPrefix(c.name, simulatedPrefix), "-first", first, "-runs", "60") // the output says how it ended
 	found := regexp.MustCompile(`RAFTCASK_SEED=(\d+)(?s:.*?)\n  (\[.*(?:` + c.expect + `).*)`).FindSubmatch(out)
 	if found == nil {
 		return false, fmt.Sprintf("NOT caught:\n%s", out[:min(len(out), 3000)])

@@ -96,9 +96,13 @@ type rawCaller struct {
 	addr string
 	open Dial
 	conn *harness.Redis // nil until it is dialed
+	// refused is Options.Refused.
+	refused func(addr string, args []string, text string, sent time.Time)
 }
 
-func (f *Traffic) raw(addr string) *rawCaller { return &rawCaller{addr: addr, open: f.dial} }
+func (f *Traffic) raw(addr string) *rawCaller {
+	return &rawCaller{addr: addr, open: f.dial, refused: f.refused}
+}
 
 // Ask sends one command on a connection of its own. It returns the reply, which may be a
 // harness.RedisError, and whether there was one that says more than "try again".
@@ -123,11 +127,15 @@ func (r *rawCaller) call(ctx context.Context, commands ...[]string) []answer {
 	for _, c := range commands {
 		request = append(request, harness.Encode(c...)...)
 	}
+	sent := time.Now()
 	_, err := r.conn.Write(request)
 	for i := 0; i < len(commands) && err == nil; i++ {
 		var reply any
 		if reply, err = r.conn.Receive(); err == nil {
 			answers[i] = judgeRaw(reply)
+		}
+		if text, isError := reply.(harness.RedisError); isError && r.refused != nil {
+			r.refused(r.addr, commands[i], string(text), sent)
 		}
 	}
 	if err != nil { // the answers that are missing stay unknown

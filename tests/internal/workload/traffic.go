@@ -63,6 +63,8 @@ type Options struct {
 	Pace time.Duration
 	// Slack is how much earlier or later a key may expire because of the faults.
 	Slack time.Duration
+	// Refused, if it is not nil, gets each error reply to the clients that stay with one node.
+	Refused func(addr string, args []string, text string, sent time.Time)
 }
 
 // Kinds returns the names of all kinds of traffic. The first one is GET and SET of registers.
@@ -81,6 +83,7 @@ type Traffic struct {
 	begin   time.Time
 	addrs   []string
 	dial    Dial
+	refused func(addr string, args []string, text string, sent time.Time)
 	pace    time.Duration
 	history *history
 	counts  map[string]*counts // by kind
@@ -117,7 +120,7 @@ func Start(t testing.TB, o Options, rng *rand.Rand) *Traffic {
 	ctx, cancel := context.WithCancel(context.Background())
 	f := &Traffic{
 		semantics: semantics{slack: roundingSlack + o.Slack},
-		t:         t, begin: time.Now(), addrs: o.Addrs, dial: o.Dial, pace: cmp.Or(o.Pace, 8*time.Millisecond),
+		t:         t, begin: time.Now(), addrs: o.Addrs, dial: o.Dial, refused: o.Refused, pace: cmp.Or(o.Pace, 8*time.Millisecond),
 		history: newHistory(), counts: map[string]*counts{}, cancel: cancel, gate: newGate(), rng: rng, settled: map[string]any{},
 	}
 	f.checker = &checker{semantics: f.semantics}

@@ -8,6 +8,9 @@ const (
 	SeedVariable = "RAFTCASK_SEED"
 	// SkipVariable names the environment variable that lists the judges that are off, with commas.
 	SkipVariable = "RAFTCASK_SKIP_JUDGES"
+	// Broad plus a number is a seed with a broad plan: the one that the number would have without
+	// a focus.
+	Broad uint64 = 1e15
 	// Marker stands in the standard output of a run, before a Run in JSON.
 	Marker = "\nreport: "
 )

@@ -17,7 +17,7 @@ const quietTime = 15 * time.Second
 // preferZone is a trial. It most often prefers the zone with the most voters, so that the leader
 // has a neighbor. The preference stays. It reports whether the run can go on.
 func (w *world) preferZone() bool {
-	if w.plan.zones == "" || w.plan.voters < 3 {
+	if !w.plan.trials.preferZone || w.plan.voters < 3 {
 		return true
 	}
 	leader := w.awaitRest("a zone is preferred")

@@ -79,6 +79,9 @@ func (p *process) onDisk(op simdisk.Op) *simdisk.Fault {
 	if trap := d.trap.Load(); trap != nil && (*trap)(p, op) {
 		d.trap.CompareAndSwap(trap, nil)
 	}
+	if changesFiles(op) {
+		go p.restartCopy() // the caller may hold the store's locks
+	}
 	if rate := d.bytesPerSecond.Load(); rate > 0 && (op.Kind == simdisk.OpWrite || op.Kind == simdisk.OpStore) {
 		d.busyUntil.Store(max(d.busyUntil.Load(), time.Now().UnixNano()) + int64(op.Len)*int64(time.Second)/rate)
 	}

@@ -37,18 +37,25 @@ type keyUsers struct {
 }
 
 func useEtcdKeys(p *program) {
-	u := &keyUsers{program: p, ledger: ledger.New(), compacts: rand.IntN(2) == 0}
+	u := &keyUsers{program: p, ledger: ledger.New(), compacts: rand.IntN(2) == 0 || p.plan.focus == onEtcd && !oneIn(3)}
 	u.ledger.OthersCompact, u.ledger.LeaseSlack = p.compacted.Load, workload.ClockSlack
 	if p.plan.timeMayBeLost() {
 		u.ledger.LeaseSlack = time.Hour
 	}
-	for range 3 {
+	visitors, watchers := 3, 1
+	if p.plan.focus == onEtcd {
+		visitors, watchers = 8, 3
+	}
+	for range visitors {
 		p.repeat(200*time.Millisecond, u.visit)
 	}
 	for range 2 {
 		p.repeat(100*time.Millisecond, u.teach)
 	}
-	p.repeat(time.Second, u.watch)
+	for range watchers {
+		p.repeat(time.Second, u.watch)
+	}
+	p.repeat(time.Second*p.plan.leisure()*p.plan.leisure(), u.compactAndReplay)
 	p.finals = append(p.finals, u.judge)
 }
 
@@ -104,9 +111,7 @@ func (u *keyUsers) act(ctx context.Context, c etcdConn) (err error) {
 		r := d.read()
 		_, err = recorded(ctx, u, c, c.rangeStream, &pb.RangeRequest{Key: r.Key, RangeEnd: r.RangeEnd, Revision: r.Revision, Limit: r.Limit, KeysOnly: r.KeysOnly})
 	case n < 82 && u.compacts:
-		revision := d.someRevision()
-		u.compactedBelow.Store(max(u.compactedBelow.Load(), revision))
-		_, err = recorded(ctx, u, c, kv.Compact, &pb.CompactionRequest{Revision: revision, Physical: rand.IntN(2) == 0})
+		err = u.compactAt(ctx, c, d.someRevision())
 	case n == 82:
 		_, err = recorded(ctx, u, c, c.readSnapshot, &pb.RangeRequest{Key: []byte(keyPrefix), RangeEnd: []byte(keysEnd)})
 	case n == 83:
@@ -114,6 +119,12 @@ func (u *keyUsers) act(ctx context.Context, c etcdConn) (err error) {
 	default:
 		err = u.useLease(ctx, c, d.someLease())
 	}
+	return err
+}
+
+func (u *keyUsers) compactAt(ctx context.Context, c etcdConn, revision int64) error {
+	u.compactedBelow.Store(max(u.compactedBelow.Load(), revision))
+	_, err := recorded(ctx, u, c, pb.NewKVClient(c).Compact, &pb.CompactionRequest{Revision: revision, Physical: rand.IntN(2) == 0})
 	return err
 }
 

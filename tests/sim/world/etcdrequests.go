@@ -182,8 +182,29 @@ func (d *draft) watchRequest() *pb.WatchCreateRequest {
 	if !oneIn(3) {
 		r.StartRevision = d.someRevision()
 	}
+	if oneIn(4) { // it begins among the writes of the next burst
+		r.StartRevision = d.revision + 1 + rand.Int64N(10)
+	}
 	if oneIn(3) {
 		r.Filters = append(r.Filters, pb.WatchCreateRequest_FilterType(rand.Int32N(2)))
 	}
 	return r
+}
+
+// nearly returns a request that differs from another one in a single field. Work that a node shares
+// between requests must tell them apart.
+func (d *draft) nearly(base *pb.WatchCreateRequest) *pb.WatchCreateRequest {
+	for {
+		r, other := proto.CloneOf(base), d.watchRequest().ProtoReflect()
+		fields := other.Descriptor().Fields()
+		if field := fields.Get(rand.IntN(fields.Len())); other.Has(field) {
+			r.ProtoReflect().Set(field, other.Get(field))
+		} else {
+			r.ProtoReflect().Clear(field)
+		}
+		isEmpty := len(r.RangeEnd) > 0 && r.RangeEnd[0] != 0 && string(r.Key) >= string(r.RangeEnd)
+		if !isEmpty && !proto.Equal(r, base) {
+			return r
+		}
+	}
 }

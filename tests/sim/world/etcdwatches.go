@@ -64,16 +64,16 @@ type watchStream struct {
 // watch stays with one node for a while, whatever happens to that node. It begins and ends watches,
 // and asks for their progress.
 func (u *keyUsers) watch() {
-	s := &watchStream{keyUsers: u, conn: dialEtcd(u.net, u.anyMachine()), watches: map[int64]*ledger.Watch{}, ending: map[int64]bool{}}
+	s := u.newStream(dialEtcd(u.net, u.anyMachine()))
 	defer s.conn.close()
 	ctx, cancel := context.WithTimeout(context.Background(), upTo(30*time.Second))
 	defer cancel()
 	var err error
-	if s.Watch_WatchClient, err = pb.NewWatchClient(s.conn).Watch(ctx); err != nil || s.Send(s.create()) != nil {
+	if s.Watch_WatchClient, err = pb.NewWatchClient(s.conn).Watch(ctx); err != nil || s.Send(s.create(s.newDraft().watchRequest())) != nil {
 		return
 	}
 	go func() {
-		for time.Sleep(upTo(time.Second)); !s.conn.isJSON && s.Send(s.someRequest()) == nil; {
+		for time.Sleep(upTo(time.Second)); !s.conn.isJSON && s.sendSome() == nil; {
 			time.Sleep(upTo(2*time.Second) * time.Duration(rand.IntN(2)))
 		}
 	}()
@@ -82,8 +82,71 @@ func (u *keyUsers) watch() {
 	}
 }
 
-func (s *watchStream) create() *pb.WatchRequest {
-	r := s.newDraft().watchRequest()
+func (u *keyUsers) newStream(c etcdConn) *watchStream {
+	return &watchStream{keyUsers: u, conn: c, watches: map[int64]*ledger.Watch{}, ending: map[int64]bool{}}
+}
+
+// sendSome sends one request, or begins several nearly equal watches at one moment.
+func (s *watchStream) sendSome() error {
+	if !oneIn(2 * int(s.plan.leisure())) {
+		return s.Send(s.someRequest())
+	}
+	d := s.newDraft()
+	base := d.watchRequest()
+	requests := []*pb.WatchCreateRequest{base, d.nearly(base), d.nearly(base), d.nearly(base)}
+	for _, r := range requests {
+		if err := s.Send(s.create(r)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// compactAndReplay lets each node show all history that is left, before the sweep or after it.
+func (u *keyUsers) compactAndReplay() {
+	if d := u.newDraft(); u.compacts && d.revision > 1 {
+		c := dialEtcd(u.net, u.anyMachine())
+		defer c.close()
+		_ = within(2*time.Second, func(ctx context.Context) error { // the ledger has the outcome
+			return u.compactAt(ctx, c, max(d.revision-rand.Int64N(20), 1))
+		})
+		time.Sleep(upTo(2 * time.Second))
+	} else {
+		time.Sleep(upTo(20 * time.Second)) // the history is long
+	}
+	var nodes sync.WaitGroup
+	for _, m := range u.machines {
+		nodes.Go(func() { u.replay(m) })
+	}
+	nodes.Wait()
+}
+
+// replay watches from the first revision on, and then from the one that the node says it has.
+func (u *keyUsers) replay(m *machine) {
+	s := u.newStream(dialGRPC(m, u.net.Dial))
+	defer s.conn.close()
+	ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
+	defer cancel()
+	var err error
+	if s.Watch_WatchClient, err = pb.NewWatchClient(s.conn).Watch(ctx); err != nil {
+		return
+	}
+	from := func(revision int64) { // after an error, Recv fails too
+		_ = s.Send(s.create(&pb.WatchCreateRequest{Key: []byte(keyPrefix), RangeEnd: []byte(keysEnd), StartRevision: revision, PrevKv: true}))
+		_ = s.Send(progressRequest)
+	}
+	from(1)
+	for r, err := s.Recv(); err == nil; r, err = s.Recv() {
+		if s.take(r); r.CompactRevision > 0 {
+			u.reach(replayedCompacted)
+			from(r.CompactRevision)
+		}
+	}
+}
+
+var progressRequest = &pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}}
+
+func (s *watchStream) create(r *pb.WatchCreateRequest) *pb.WatchRequest {
 	if oneIn(4) {
 		r.WatchId = 1000 + rand.Int64N(1<<60)
 	}
@@ -103,9 +166,9 @@ func (s *watchStream) someRequest() *pb.WatchRequest {
 		return &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: id}}}
 	}
 	if s.mu.Unlock(); oneIn(2) {
-		return s.create()
+		return s.create(s.newDraft().watchRequest())
 	}
-	return &pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}}
+	return progressRequest
 }
 
 // take passes a response to the watches that it concerns.

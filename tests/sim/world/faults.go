@@ -99,7 +99,7 @@ var faults = []fault{
 	{name: wrongClock, voters: 3, strike: setClock},
 	{name: "raft restarted", strike: func(m *machine) func() { m.inside(groupHooks.RestartRaft); return func() {} }},
 	{name: "snapshot", strike: func(m *machine) func() {
-		m.inside(func(g groupHooks) { g.Snapshot(rand.Uint64N(60)) })
+		m.snapshot(rand.Uint64N(60))
 		return func() {}
 	}},
 	{name: "answers lost after a snapshot", voters: 3, spreads: true, strike: loseAnswersAfterSnapshot},
@@ -281,10 +281,9 @@ func powerCutWhileVoting(m *machine) func() {
 }
 
 func dieAtFiles(m *machine) func() {
-	m.inside(func(g groupHooks) { g.Snapshot(rand.Uint64N(60)) })
+	m.snapshot(rand.Uint64N(60))
 	return m.setTrap(func(p *process, op simdisk.Op) bool {
-		changes := slices.Contains([]simdisk.OpKind{simdisk.OpCreate, simdisk.OpRename, simdisk.OpRemove, simdisk.OpSyncDir, simdisk.OpTruncate}, op.Kind)
-		if !changes || rand.IntN(4) > 0 {
+		if !changesFiles(op) || rand.IntN(4) > 0 {
 			return false
 		}
 		m.w.note("", "%s dies before %v %s", m.name, op.Kind, op.Name)
@@ -382,7 +381,7 @@ func loseAnswersAfterSnapshot(m *machine) func() {
 	reconnect := m.isolate(true, true)
 	return func() {
 		for _, other := range m.w.machines {
-			other.inside(func(g groupHooks) { g.Snapshot(0) })
+			other.snapshot(0)
 		}
 		time.AfterFunc(2*time.Second, m.setTrap(func(_ *process, op simdisk.Op) bool {
 			if op.Kind != simdisk.OpRename || rand.IntN(2) == 0 {

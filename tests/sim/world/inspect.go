@@ -20,6 +20,7 @@ type groupHooks interface {
 	SlowCommit() time.Duration
 	RestartRaft()
 	Snapshot(trailing uint64)
+	DropLogCache()
 	TellToLead(id string)
 	ChangeVote(id string)
 }
@@ -46,6 +47,16 @@ func (m *machine) inside(do func(groupHooks)) {
 			}
 		})
 	}
+}
+
+// snapshot lets the machine's node take a snapshot, and keep only so many entries before it. In a
+// broad run the cache still has the others, because sending so many snapshots would take long.
+func (m *machine) snapshot(trailing uint64) {
+	m.inside(func(g groupHooks) {
+		if g.Snapshot(trailing); m.w.plan.focus != broad {
+			g.DropLogCache()
+		}
+	})
 }
 
 // node returns nil while the process starts or stops.
@@ -128,9 +139,7 @@ func (p *process) look(last *inspection) {
 	if holds {
 		p.w.reach(longHoldsOthers)
 	}
-	if g.Store().Fullness() != bitcask.HasRoom {
-		p.w.reach(diskWasFull)
-	}
+	p.w.noteFullness(g.Store().Fullness())
 	p.w.passMemoryLimit(g)
 	if level := g.Level(); level > last.level {
 		if last.level > 1 && p.leads.Load() > 0 {
@@ -144,7 +153,11 @@ func (p *process) look(last *inspection) {
 		}
 		last.counted[rareState] = n
 	}
-	count(snapshotInstalled, g.Counters().Adopted.Load())
+	adopted := g.Counters().Adopted.Load()
+	if seen, looked := last.counted[snapshotInstalled]; !looked || adopted > seen {
+		go p.compareStore(sameReplicas, "after a start or a snapshot", g.Store())
+	}
+	count(snapshotInstalled, adopted)
 	count(receiptUsed, hooksOf[serverHooks](s).Receipts())
 	count(merged, g.Store().Stats().Merges)
 }

@@ -1,7 +1,7 @@
 package world
 
 // Faults that end by themselves hide programs that are stuck, because the next fault shakes them
-// loose. So each run has a phase in which a majority is healthy, and all other faults stay.
+// loose. So many runs have a phase in which a majority is healthy, and all other faults stay.
 
 import (
 	"errors"
@@ -28,6 +28,10 @@ func (w *world) leaveFaults(rng *rand.Rand) bool {
 			return false
 		}
 	}
+	if w.plan.lastingTime == 0 {
+		w.healAll()
+		return true
+	}
 	healthy := w.chooseMajority(rng)
 	w.note("", "PHASE lasting faults; healthy: %s", w.names(healthy))
 	for _, a := range w.active() {
@@ -42,7 +46,7 @@ func (w *world) leaveFaults(rng *rand.Rand) bool {
 			w.inject(oneOf(rng, lasting...), m, 0)
 		}
 	}
-	for range lastingTime / serveTime {
+	for range w.plan.lastingTime / serveTime {
 		var before []int64
 		for _, m := range w.machines {
 			before = append(before, m.witness.acked.Load())

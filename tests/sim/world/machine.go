@@ -20,6 +20,7 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 	"github.com/raftcask/raftcask/internal/sys/vitals"
 	"github.com/raftcask/raftcask/tests/sim/goruntime"
+	"github.com/raftcask/raftcask/tests/sim/model"
 )
 
 const (
@@ -170,7 +171,7 @@ func (p *process) configLocked() server.Config {
 	cfg.ScriptBytes = 4 << 30 // with little, Go's real heap would decide when a script's memory is counted
 	cfg.Limits.SnapshotBytes, cfg.Limits.TrailingBytes = plan.snapshotBytes, plan.snapshotBytes/int64(2+rand.IntN(10))
 	cfg.Engine = bitcask.Options{
-		MaxValueBytes: 1 << 20, SegmentBytes: 128 << 10, Scrub: bitcask.ScrubPolicy{Disabled: plan.care.scrub == 0, Interval: plan.care.scrub},
+		MaxValueBytes: model.MaxValueBytes, SegmentBytes: 128 << 10, Scrub: bitcask.ScrubPolicy{Disabled: plan.care.scrub == 0, Interval: plan.care.scrub},
 		Now: func() time.Time { return time.Now().Add(time.Duration(p.ahead.Load())) },
 	}
 	if p.settings.shipped {
@@ -234,6 +235,7 @@ func (p *process) main(cfg server.Config) {
 
 // end kills the process, and perhaps cuts the machine's power.
 func (p *process) end(power bool) {
+	p.noteProgress() // its disk may know of an entry that it has told nobody
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.dead.Swap(true) {

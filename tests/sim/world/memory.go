@@ -1,6 +1,7 @@
 package world
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -16,23 +17,26 @@ import (
 type memory struct {
 	limit atomic.Int64 // 0: none
 	used  atomic.Int64 // by the leader, at its last inspection
-}
 
-// fillsMemory reports whether the run has a limit that its keys reach. A fifth of the runs do.
-func (p *plan) fillsMemory() bool {
-	return rand.New(rand.NewPCG(p.seed, hashOf("memory limit"))).IntN(5) == 0
+	lowest    atomic.Int64 // of all limits of the storm so far
+	limited   moment
+	farBeyond moment // the keys may have been near the second limit, which is 256 KiB higher at least
 }
 
 // limitMemory holds the keys at about their present size for some seconds, again and again during
 // the storm.
 func (w *world) limitMemory() {
-	if !w.plan.fillsMemory() {
+	if !w.plan.fillsMemory {
 		return
 	}
 	w.compacted.Store(true)
-	for end := time.Now().Add(stormTime); time.Until(end) > 20*time.Second; time.Sleep(upTo(10 * time.Second)) {
+	for end := time.Now().Add(w.plan.stormTime); time.Until(end) > 10*time.Second; time.Sleep(upTo(2 * time.Second * w.plan.leisure())) {
 		used := w.memory.used.Load()
 		limit := used - rand.Int64N(used/8+1)
+		if w.plan.focus == onCommands && oneIn(2) { // its clients delete so much that they would soon have room
+			limit = used / 4
+		}
+		w.memory.lowest.Store(min(limit, cmp.Or(w.memory.lowest.Load(), limit)))
 		w.note("", "the memory is limited to %d bytes", limit)
 		w.memory.limit.Store(limit)
 		time.Sleep(2*time.Second + upTo(8*time.Second))
@@ -42,14 +46,20 @@ func (w *world) limitMemory() {
 
 // passMemoryLimit gives the node the present limit, as CONFIG SET does.
 func (w *world) passMemoryLimit(g *cluster.Group) {
-	if !w.plan.fillsMemory() {
+	if !w.plan.fillsMemory {
 		return
 	}
 	g.SetMaxMemory(w.memory.limit.Load())
+	if w.memory.limit.Load() > 0 {
+		w.memory.limited.note()
+	}
+	now := g.Memory()
+	if now.IndexBytes > w.memory.lowest.Load()+128<<10 {
+		w.memory.farBeyond.note()
+	}
 	if g.LeaderTerm() == 0 {
 		return
 	}
-	now := g.Memory()
 	w.memory.used.Store(now.IndexBytes)
 	if now.Full {
 		w.reach(memoryWasFull)
@@ -73,7 +83,7 @@ const (
 // workOffBacklog fills the memory of a cluster at rest, and then only consumes and deletes. After
 // that, there must be room for half as much again. It reports whether the run can go on.
 func (w *world) workOffBacklog() bool {
-	if !w.plan.fillsMemory() {
+	if !w.plan.backlog {
 		return true
 	}
 	b := w.jobBacklog()

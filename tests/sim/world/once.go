@@ -39,7 +39,7 @@ func (s *slot) do(args ...string) (reply any, answered bool) {
 			s.conn = plain{net: s.net, addr: s.anyMachine().at(respPort)}
 		}
 		reply, answered = answerOf(s.conn.do(time.Second, request...))
-		answered = answered || s.plan.fillsMemory() && hadNoMemory(reply)
+		answered = answered || s.plan.fillsMemory && hadNoMemory(reply)
 		if !answered {
 			s.conn.close()
 			time.Sleep(upTo(2 * tickTime))

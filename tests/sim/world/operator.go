@@ -118,9 +118,12 @@ func (w *world) operate() {
 		}
 		if !c.exclusive || w.allReady() == nil {
 			w.note("", "OPERATOR %s", c.name)
+			w.causes.operating.Store(true)
 			if c.do(w) {
 				w.count(w.run.Commands, c.name, 1)
 			}
+			w.causes.operated.note()
+			w.causes.operating.Store(false)
 		}
 		if c.exclusive {
 			<-w.membership

@@ -9,18 +9,20 @@ import (
 
 	"github.com/raftcask/raftcask/tests/internal/workload"
 	"github.com/raftcask/raftcask/tests/sim/goruntime"
+	"github.com/raftcask/raftcask/tests/sim/report"
 )
 
 // plan is what a seed switches on. Rare pairs meet more often in subsets than if all were always
 // on.
 type plan struct {
 	seed                       uint64
+	focus                      focus
 	voters, standbys, replicas int
 	byInit                     bool // the operator creates the cluster, not --bootstrap-expect
 	upgrade                    bool // the nodes begin one feature level below the highest
 	secret, readLease          bool
 	hostNames                  bool // the nodes advertise names for their peer ports
-	loseLeaders, slowReads     bool
+	slowReads, fillsMemory     bool
 	leaderWait, replaceAfter   time.Duration
 	snapshotBytes              int64
 	syncTime                   time.Duration // of a healthy disk, at most
@@ -28,17 +30,31 @@ type plan struct {
 	faultGap                   time.Duration // the mean time between two faults of the storm
 	pace                       time.Duration // see workload.Options
 
-	faults   []fault
-	commands []command
-	programs []kind
-	traffic  []string
-	care     care
-	trials   trials
-	capacity capacity
+	// The phases; see the package comment.
+	calmTime, stormTime, lastingTime           time.Duration
+	loseLeaders, loseZone, awaitsCalm, backlog bool
+
+	faults    []fault
+	pressures []pressure
+	commands  []command
+	programs  []kind
+	traffic   []string
+	care      care
+	trials    trials
+	capacity  capacity
 	layout
 }
 
 func newPlan(seed uint64) plan {
+	p := broadPlan(seed % report.Broad)
+	if p.focus = focusOf(seed); p.focus != broad {
+		p.narrow()
+	}
+	p.complete()
+	return p
+}
+
+func broadPlan(seed uint64) plan {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	chance := func(n int) bool { return rng.IntN(n) == 0 }
 	p := plan{
@@ -63,7 +79,9 @@ func newPlan(seed uint64) plan {
 	p.traffic = subset(seed, workload.Kinds(), 15, func(name string) string { return name })
 	p.care, p.layout = newCare(seed), newLayout(seed, p.voters+p.standbys+p.replicas)
 	p.trials, p.capacity = newTrials(&p), newCapacity(seed)
-	p.complete()
+	p.fillsMemory = rand.New(rand.NewPCG(seed, hashOf("memory limit"))).IntN(5) == 0
+	p.calmTime, p.stormTime, p.lastingTime = 60*time.Second, 80*time.Second, 3*serveTime
+	p.loseZone, p.awaitsCalm, p.backlog = true, true, p.fillsMemory
 	return p
 }
 
@@ -77,16 +95,16 @@ func subset[T any](seed uint64, items []T, percent int, name func(T) string) []T
 
 // complete makes the choices fit together.
 func (p *plan) complete() {
-	p.faults = slices.DeleteFunc(p.faults, func(f fault) bool {
-		return p.voters < f.voters || f.needsExact && !goruntime.Exact()
-	})
+	impossible := func(f fault) bool { return p.voters < f.voters || f.needsExact && !goruntime.Exact() }
+	p.faults = slices.DeleteFunc(p.faults, impossible)
+	p.pressures = slices.DeleteFunc(p.pressures, func(f pressure) bool { return impossible(f.fault) })
 	if !goruntime.Exact() { // etcd's client selects a global channel while it watches, which stops the clock
 		p.programs = slices.DeleteFunc(p.programs, func(k kind) bool { return strings.HasPrefix(k.name, "etcd watch") })
 	}
 	ofZones := func(f fault) bool { return f.name == lostZone || f.name == isolatedZone }
 	p.faults = slices.DeleteFunc(p.faults, ofZones)
 	p.commands = slices.DeleteFunc(p.commands, func(c command) bool { return c.name == preferZone })
-	if p.zones != "" {
+	if p.zones != "" && (p.focus == broad || p.loseZone) {
 		p.faults = append(p.faults, slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return !ofZones(f) })...)
 	}
 	p.faults = slices.DeleteFunc(p.faults, func(f fault) bool { return !p.allows(f) })
@@ -94,14 +112,15 @@ func (p *plan) complete() {
 		p.faults = faults[:1]
 	}
 	for _, c := range commands { // few plans allow for these, so all of those get them
-		needed := p.upgrade && c.name == rollingRestart || p.secret && c.name == rotation || p.zones != "" && c.name == preferZone
+		needed := p.upgrade && c.name == rollingRestart || p.secret && c.name == rotation || p.trials.preferZone && c.name == preferZone
 		if needed && !slices.ContainsFunc(p.commands, func(other command) bool { return other.name == c.name }) {
 			p.commands = append(p.commands, c)
 		}
 	}
 	// Other kinds read what these two write.
 	for _, name := range []string{"register", "several keys"} {
-		if !slices.Contains(p.traffic, name) && (name == "register" || slices.Contains(p.traffic, "stale read")) {
+		needed := name == "register" && (p.focus == broad || p.focus == onPrograms) || slices.Contains(p.traffic, "stale read")
+		if needed && !slices.Contains(p.traffic, name) {
 			p.traffic = append(p.traffic, name)
 		}
 	}
@@ -123,16 +142,29 @@ func (p *plan) timeMayBeLost() bool {
 		slices.ContainsFunc(p.faults, func(f fault) bool { return f.reboots })
 }
 
+// hasLoad reports whether a program overloads the cluster on purpose.
+func (p *plan) hasLoad() bool {
+	return slices.ContainsFunc(p.programs, func(k kind) bool { return k.name == slowScripts || k.name == greedyClient })
+}
+
+// leisure is the factor for the pauses between costly checks. A broad run has enough else to do.
+func (p *plan) leisure() time.Duration {
+	if p.focus == broad {
+		return 5
+	}
+	return 1
+}
+
 func (p *plan) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "voters %d, standbys %d, read replicas %d, leader-wait %v, replace-after %v, syncs %v, snapshots %d KiB",
-		p.voters, p.standbys, p.replicas, p.leaderWait, p.replaceAfter, p.syncTime, p.snapshotBytes>>10)
+	fmt.Fprintf(&b, "%s; voters %d, standbys %d, read replicas %d, leader-wait %v, replace-after %v, syncs %v, snapshots %d KiB",
+		p.focus, p.voters, p.standbys, p.replicas, p.leaderWait, p.replaceAfter, p.syncTime, p.snapshotBytes>>10)
 	for _, option := range []struct {
 		on   bool
 		name string
 	}{
 		{p.upgrade, "upgrade"}, {p.secret, "secret"}, {p.readLease, "read leases"},
-		{p.hostNames, "host names"}, {p.slowReads, "slow reads"}, {p.hiccups > 0, "late packets"},
+		{p.hostNames, "host names"}, {p.slowReads, "slow reads"}, {p.hiccups > 0, "late packets"}, {p.fillsMemory, "full memory"},
 	} {
 		if option.on {
 			b.WriteString(", " + option.name)
@@ -142,6 +174,12 @@ func (p *plan) String() string {
 	for _, k := range p.programs {
 		fmt.Fprintf(&b, " %q", k.name)
 	}
-	fmt.Fprintf(&b, "; traffic: %q", p.traffic)
+	fmt.Fprintf(&b, "; traffic: %q; faults:", p.traffic)
+	for _, f := range p.faults {
+		fmt.Fprintf(&b, " %q", f.name)
+	}
+	for _, f := range p.pressures {
+		fmt.Fprintf(&b, " %q", f.name)
+	}
 	return b.String()
 }

@@ -28,6 +28,8 @@ type kind struct {
 	start func(p *program)
 }
 
+const slowScripts, greedyClient = "slow scripts", "greedy client"
+
 var kinds = []kind{
 	{"SDK lock", holdLock},
 	{"SDK lease", holdLease},
@@ -58,8 +60,8 @@ var kinds = []kind{
 	{"etcd rights", tryEtcdRights},
 	{"caches", cacheWithTracking},
 
-	{"slow scripts", runSlowScripts},
-	{"greedy client", beGreedy},
+	{slowScripts, runSlowScripts},
+	{greedyClient, beGreedy},
 }
 
 // program is a client on a computer of its own.

@@ -18,7 +18,7 @@ import (
 	"github.com/raftcask/raftcask/tests/sim/report"
 )
 
-// The rare states. Ten minutes of runs must reach each one.
+// The rare states. A long search must reach each one.
 const (
 	snapshotInstalled = "a snapshot was installed"
 	receiptUsed       = "a receipt told the outcome of a write"
@@ -45,12 +45,17 @@ const (
 	diedFounding      = "the power failed while a node founded the cluster"
 	foundingCut       = "a restore or recovery was cut short"
 	oldNodeBack       = "a node of a lost cluster came back"
+	flushedPastNode   = "all keys were flushed while a node lagged"
+	doubtExplained    = "the model explained writes of unknown outcome"
+	refusedAtLimit    = "a full memory or full disks refused a command"
+	replayedCompacted = "etcd's history was replayed from a compaction"
 )
 
 var rareStates = []string{
 	snapshotInstalled, receiptUsed, longAcrossTerms, longHoldsOthers, merged, diskWasFull, stoppedByItself, unknownOutcome,
 	votersChanged, longOutage, levelRaised, diedVoting, healed, wasSetBack, holderExcused, historyGone,
 	rotHealed, diedFounding, foundingCut, oldNodeBack, memoryWasFull,
+	flushedPastNode, doubtExplained, refusedAtLimit, replayedCompacted,
 }
 
 // record is what has happened in a run. It is also the writer of the nodes' log.

@@ -100,13 +100,13 @@ func (w *world) rot() {
 // spoilOnce damages one disk before the storm ends, if the cluster is ever ready for that. The
 // fault is not among those of the plan, which strike at random, and may never find it ready.
 func (w *world) spoilOnce(name string, do func(*machine), possible func(*machine) bool) {
-	end := time.Now().Add(calmTime + stormTime/2)
+	end := time.Now().Add(w.plan.calmTime + w.plan.stormTime/2)
 	var struck atomic.Bool
 	f := fault{name: name, spreads: true, strike: spoil(func(m *machine) {
 		struck.Store(true)
 		do(m)
 	}, func(m *machine) bool { return m.mayBeDamaged() && possible(m) })}
-	for time.Sleep(upTo(calmTime)); w.plan.voters >= 3 && time.Now().Before(end) && !struck.Load(); time.Sleep(2 * time.Second) {
+	for time.Sleep(upTo(w.plan.calmTime)); w.plan.voters >= 3 && time.Now().Before(end) && !struck.Load(); time.Sleep(2 * time.Second) {
 		w.inject(f, w.anyMachine(), time.Millisecond)
 	}
 }

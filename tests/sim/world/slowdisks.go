@@ -19,13 +19,6 @@ import (
 	"github.com/raftcask/raftcask/tests/sim/goruntime"
 )
 
-var (
-	slowKeepsLocks = newJudge("slow disks keep locks", "A lock outlives syncs of up to a quarter of its time to live.")
-	slowAnswers    = newJudge("slow disks answer", "If all nodes are slow, the leader stays, and commands wait.")
-	slowHandsOver  = newJudge("slow leader hands over", "A leader that is much slower than a majority hands over.")
-	slowElects     = newJudge("slow disks elect", "A healthy majority serves, whatever the other nodes do.")
-)
-
 const fastestSlow, slowestSlow = 10 * time.Millisecond, 4 * time.Second
 
 // slowness is the plan of the phase.
@@ -54,7 +47,7 @@ type slowPhase struct {
 
 // slowDisks reports whether the run can go on.
 func (w *world) slowDisks() bool {
-	plan := newSlowness(&w.plan)
+	plan := w.plan.trials.slowDisks
 	if plan.sync == 0 {
 		return true
 	}

@@ -28,10 +28,13 @@ type trials struct {
 	halfFailure  string // the name of a fault; empty for none
 	bulk         bool
 	slowFollower bool
+	preferZone   bool
+	slowDisks    slowness
 }
 
 func newTrials(p *plan) (t trials) {
 	rng := rand.New(rand.NewPCG(p.seed, hashOf("trials")))
+	t = trials{preferZone: p.zones != "", slowDisks: newSlowness(p)}
 	if p.voters < 3 || !goruntime.Exact() {
 		return t
 	}
@@ -39,15 +42,22 @@ func newTrials(p *plan) (t trials) {
 	if p.hostNames {
 		failures = []string{largePackets, stutter, noNames, noNames, newAddress}
 	}
-	t = trials{halfFailure: oneOf(rng, failures...), bulk: rng.IntN(5) == 0, slowFollower: rng.IntN(4) == 0}
+	t.halfFailure, t.bulk, t.slowFollower = oneOf(rng, failures...), rng.IntN(5) == 0, rng.IntN(4) == 0
 	if !p.allows(fault{name: t.halfFailure}) {
 		t.halfFailure = ""
 	}
 	return t
 }
 
+// only returns the trial whose turn it is, if the plan has that.
+func (t trials) only(turn uint64) trials {
+	return [...]trials{
+		{slowDisks: t.slowDisks}, {halfFailure: t.halfFailure}, {bulk: t.bulk, slowFollower: t.slowFollower}, {preferZone: t.preferZone},
+	}[turn%4]
+}
+
 func (t trials) String() string {
-	return fmt.Sprintf("half failure %q, bulk writers %t, slow follower %t", t.halfFailure, t.bulk, t.slowFollower)
+	return fmt.Sprintf("slow disks %v, half failure %q, bulk writers %t, slow follower %t", t.slowDisks.sync, t.halfFailure, t.bulk, t.slowFollower)
 }
 
 // runTrials reports whether the run can go on.

@@ -4,20 +4,24 @@
 // The nodes are internal/server as it is released, on machines (machine.go) with a simulated disk
 // (disk.go) and network. The seed chooses a plan (plan.go): the size of the cluster, its settings,
 // and a subset of the faults (faults.go), of the operator's commands (operator.go), of the programs
-// (program.go) and of package workload's traffic. A run has these phases:
+// (program.go) and of package workload's traffic. Most plans have a focus (focus.go): only a few of
+// each, and only some of these phases:
 //
-//  1. The cluster is created. Most runs then have trials, in which one thing goes wrong (trials.go).
+//  1. The cluster is created. Trials follow, in which one thing goes wrong (trials.go).
 //  2. Calm: the programs and the operator work, and faults come one at a time.
 //  3. Storm: faults overlap, and each one ends by itself.
 //  4. Lasting faults: a majority becomes healthy, and the other nodes' faults stay (lasting.go).
 //  5. All faults end. Some runs then lose leader after leader, or a whole zone (zones.go).
-//  6. The cluster comes to rest, and package workload checks it. Its leader must then stay (calm.go).
-//  7. Some runs do chores with large data (chores.go). Most lose the cluster for good, and the
-//     operator makes a new one (disaster.go).
+//  6. The cluster comes to rest. Package workload checks it, its queues must be empty (rest.go), and
+//     its leader must stay (calm.go).
+//  7. Chores with large data (chores.go). Then the cluster is lost for good, and the operator makes
+//     a new one (disaster.go).
 //
-// Safety is judged by package workload, and by looks into the nodes (inspect.go). Progress is
-// judged by programs on the real client libraries. A program may fail only if the conditions excuse
-// it (conditions.go). Each judge names its sentence in docs/guarantees.md (judges.go).
+// Answers are judged by the packages workload, model (commands.go) and ledger (etcdkeys.go), and
+// error replies by package refusal (refusals.go). Looks into the nodes (inspect.go) and into copies
+// of their disks (restarts.go) judge what clients seldom see. Progress is judged by programs on the
+// real client libraries. A program may fail only if the conditions excuse it (conditions.go). Each
+// judge names its sentence in docs/guarantees.md (judges.go).
 //
 // Everything random comes from the seed. The plan and the order of the faults have generators of
 // their own, so that they survive changes of the product. All else uses math/rand, which package
@@ -44,13 +48,10 @@ import (
 	"github.com/raftcask/raftcask/tests/sim/report"
 )
 
-const (
-	calmTime    = 60 * time.Second
-	stormTime   = 80 * time.Second
-	lastingTime = 65 * time.Second
-	// healTime limits the wait for anything that a cluster without faults must do.
-	healTime = 90 * time.Second
-)
+// healTime limits the wait for anything that a cluster without faults must do.
+const healTime = 90 * time.Second
+
+var deskAddr = netip.AddrFrom4([4]byte{127, 0, 2, 1})
 
 // world is one run.
 type world struct {
@@ -59,6 +60,7 @@ type world struct {
 	net      *simnet.Net
 	machines []*machine
 	desk     *simnet.Process // the operator's computer, which no fault hits
+	crowd    *simnet.Process // see crowdBehindStall
 	programs []*program
 	ending   atomic.Bool // the programs shall stop
 	over     atomic.Bool // the traffic is checked, and the operator may do to the disks what it likes
@@ -78,6 +80,8 @@ type world struct {
 	history        history
 	backups        backups
 	memory         memory
+	causes         causes
+	copies         copies
 	trialsBegun    byte
 }
 
@@ -115,7 +119,7 @@ func newWorld(seed uint64) *world {
 			w.machines[i].sends(data)
 		}
 	}
-	w.desk = w.net.Start(netip.AddrFrom4([4]byte{127, 0, 2, 1}))
+	w.desk, w.crowd = w.net.Start(deskAddr), w.net.Start(crowdAddr)
 	for _, c := range w.plan.commands {
 		w.run.Commands[c.name] = 0
 	}
@@ -135,7 +139,7 @@ func (w *world) play(t testing.TB) {
 	w.startPrograms()
 	traffic := workload.Start(t, workload.Options{
 		Addrs: w.addrs(respPort), HTTPAddrs: w.addrs(httpPort), Dial: w.desk.DialContext,
-		Kinds: w.plan.traffic, Pace: w.plan.pace, Slack: workload.ClockSlack,
+		Kinds: w.plan.traffic, Pace: w.plan.pace, Slack: workload.ClockSlack, Refused: w.judgeError,
 	}, rand.New(rand.NewPCG(w.plan.seed, 2)))
 	w.startBackups()
 	go w.operate()
@@ -145,10 +149,13 @@ func (w *world) play(t testing.TB) {
 
 	schedule := rand.New(rand.NewPCG(w.plan.seed, 1))
 	w.note("", "PHASE calm")
-	w.disturbGently(schedule, calmTime)
+	w.disturbGently(schedule, w.plan.calmTime)
 	w.note("", "PHASE storm")
 	go w.limitMemory()
-	w.disturb(schedule, stormTime, w.plan.faultGap)
+	for _, p := range w.plan.pressures {
+		go w.press(p)
+	}
+	w.disturb(schedule, w.plan.stormTime, w.plan.faultGap)
 	if !w.leaveFaults(schedule) || !w.await(comesBack, "all nodes are ready after the faults", w.allReady) {
 		return
 	}
@@ -161,7 +168,7 @@ func (w *world) play(t testing.TB) {
 		check()
 	}
 	w.ending.Store(true)
-	traffic.Checkpoint(nil)
+	traffic.Checkpoint(w.judgeRest)
 	powerCutEverywhere(w.anyMachine())()
 	if !w.await(comesBack, "all nodes are ready after the last power cut", w.allReady) {
 		return
@@ -172,7 +179,7 @@ func (w *world) play(t testing.TB) {
 	for _, err := range result.Violations {
 		w.violate(rightAnswers, "", "%v", err)
 	}
-	if !w.judgeCalm() {
+	if w.plan.awaitsCalm && !w.judgeCalm() {
 		return
 	}
 	w.over.Store(true)
@@ -187,6 +194,7 @@ func (w *world) tick() {
 			m.supervise()
 		}
 		w.sample()
+		w.noteCauses()
 		if i%100 == 0 {
 			synctest.Wait() // a collection empties sync.Pools, so it must come at the same point in each replay
 			runtime.GC()

@@ -35,7 +35,7 @@ func work(p *program) {
 				err := sent.Err()
 				_, isReply := errors.AsType[redis.Error](err)
 				refused := isReply && !errors.Is(err, redis.Nil)
-				noMemory := sent.Name() == "lpush" && redis.HasErrorPrefix(err, "OOM ") && p.plan.fillsMemory()
+				noMemory := sent.Name() == "lpush" && redis.HasErrorPrefix(err, "OOM ") && p.plan.fillsMemory
 				tooEarly := p.objects(workerGoesOn, refused && time.Since(began) < p.plan.leaderWait, m.leaving.Load() || p.diskIsSick() || noMemory)
 				if !refused {
 					continue

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// The faults and the command that all plans with zones have.
+// The faults and the command that only plans with zones have.
 const lostZone, isolatedZone, preferZone = "zone lost", "zone cut off", "prefer a zone"
 
 // layout says where the machines stand.
@@ -124,7 +124,7 @@ func (w *world) prefer() bool {
 // loseZone judges where the votes are when all faults have ended. Then a zone fails, most often the
 // leader's, and each other node must go on. It reports whether the run can go on.
 func (w *world) loseZone() bool {
-	if w.plan.zones == "" || w.plan.voters < 3 {
+	if !w.plan.loseZone || w.plan.zones == "" || w.plan.voters < 3 {
 		return true
 	}
 	var spread bool

@@ -1,0 +1,41 @@
+package main
+
+// focusedChanges are for the runs of the simulation that have a focus. Each needs a rare command or
+// request at a rare moment, or leaves no wrong answer behind.
+var focusedChanges = []change{
+	// The last bit of a piece of a long bitmap cannot be cleared.
+	{"last-bit-stays", simulation, `commands|answers`, edits{
+		{"internal/data/tree/pieces.go", `if found || !allZero(piece) {`, `if found && allZero(old) || !allZero(piece) {`},
+	}},
+	// A full memory refuses overwrites too.
+	{"overwrite-is-growth", simulation, `refusals`, edits{
+		{"cluster/propose/tx_memory.go", `if g.bytes <= 0 || tx.unrefusable() {`, `if tx.grows && g.bytes == 0 && m.room <= 0 && !tx.unrefusable() {
+			return ErrNoMemory
+		}
+		if g.bytes <= 0 || tx.unrefusable() {`},
+	}},
+	// A write that gives up at a follower's gate stays in the line, and later takes room for ever.
+	{"gate-keeps-ghosts", simulation, `rest|refusals`, edits{
+		{"internal/sys/flow/gate.go", `p.lane.waiting.Remove(place)`, `_ = place`},
+	}},
+	// A sealed segment gets its hint before it is committed, so a start applies its last entries.
+	{"hint-before-commit", simulation, `restart applies only commits|same replicas|same after a crash`, edits{
+		{"bitcask/merge_hints.go", `!s.log.committed(seg)`, `seg.active.Load()`},
+	}},
+	// A snapshot lacks the index of the last clear, so it brings flushed keys back.
+	{"snapshot-forgets-clear", simulation, `same replicas|same after a crash|commands`, edits{
+		{"bitcask/checkpoint.go", `Cleared: point.cleared, Time: point.time,`, `Time: point.time,`},
+	}},
+	// The receipt of a forwarded pipeline has OK for a command that a limit has refused.
+	{"receipt-hides-refusal", simulation, `commands|answers`, edits{
+		{"cluster/propose/queue_request.go", `tx.tellWitness(r.evaluated, refusal)`, `tx.tellWitness(r.evaluated, tx.refusal)`},
+	}},
+	// The sweep drops a deletion at the revision of the compaction, which a watch must still get.
+	{"sweep-drops-last-deletion", simulation, `etcd events`, edits{
+		{"internal/data/mvcc/history.go", `v.deleted() && v.Mod < s.Compacted`, `v.deleted() && v.Mod <= s.Compacted`},
+	}},
+	// Watches of one span share their events, although they begin at different revisions.
+	{"watches-share-start", simulation, `etcd events`, edits{
+		{"internal/etcd/deliver.go", `max(o.next, r.from) == max(w.next, r.from) && `, ``},
+	}},
+}

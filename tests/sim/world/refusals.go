@@ -1,0 +1,103 @@
+package world
+
+// Package refusal judges error replies. This file tells it what was the matter with the cluster.
+
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/tests/sim/refusal"
+)
+
+// moment is when something was last seen.
+type moment struct{ nanos atomic.Int64 }
+
+func (m *moment) note()                  { m.nanos.Store(time.Now().UnixNano()) }
+func (m *moment) since(t time.Time) bool { return m.nanos.Load() >= t.UnixNano() }
+
+// causes has what can explain a refusal, besides the samples and the disks' own faults.
+type causes struct {
+	operating      atomic.Bool
+	operated       moment // the operator's last command has ended
+	leaving        moment // a node was no member, or soon none
+	damage         moment // a disk was spoiled, or failed reads
+	fullDisk       moment
+	reserveUnknown moment // a disk may have had no room for deletions
+}
+
+// noteCauses is called at each tick.
+func (w *world) noteCauses() {
+	for _, m := range w.machines {
+		if m.leaving.Load() {
+			w.causes.leaving.note()
+		}
+		if !m.isSound() || m.drive.reads.flaky.Load() > 0 {
+			w.causes.damage.note()
+		}
+		if m.drive.sick.Load() > 0 {
+			w.causes.fullDisk.note()
+		}
+		// A node that starts on a full disk gets no reserve.
+		if p := m.process.Load(); p == nil || p.node() == nil || m.drive.noSpace.Load() > 0 {
+			w.causes.reserveUnknown.note()
+		}
+	}
+}
+
+// noteFullness is called at each look into a node.
+func (w *world) noteFullness(full bitcask.Fullness) {
+	if full != bitcask.HasRoom {
+		w.reach(diskWasFull)
+	}
+	if full == bitcask.Full {
+		w.causes.reserveUnknown.note()
+	}
+}
+
+// conditionsSince describes the time from shortly before a command on.
+func (w *world) conditionsSince(began time.Time) refusal.Conditions {
+	w.noteCauses()
+	from, c := began.Add(-aftermath), &w.causes
+	samples := w.samplesSince(from)
+	trouble := slices.ContainsFunc(samples, func(s sample) bool {
+		return s.faulty != 0 || s.began > 0 || s.paused || s.term != w.progress.term.Load()
+	})
+	trouble = trouble || w.samples.began.Load() > 0 || w.plan.hiccups > 0 || w.plan.hasLoad() || w.ending.Load()
+	trouble = trouble || c.operating.Load() || c.operated.since(from) || c.leaving.since(from) || c.damage.since(from)
+	return refusal.Conditions{
+		LeaderWait: w.plan.leaderWait, Trouble: trouble, Leaving: c.leaving.since(from), Damage: c.damage.since(from), Upgraded: w.plan.upgrade,
+		// The leader goes by the last limit that a silent voter has told.
+		FullMemory:      w.memory.limited.since(from) || trouble && w.memory.lowest.Load() > 0,
+		FarBeyondMemory: w.memory.farBeyond.since(from),
+
+		FullDisk: c.fullDisk.since(from), ReserveUsedUp: c.reserveUnknown.since(from), EverFullDisk: c.fullDisk.since(w.begin),
+	}
+}
+
+// mayGiveUp reports whether a command such as BLPOP may have waited for something but its element.
+func (w *world) mayGiveUp(began time.Time) bool {
+	was := w.conditionsSince(began)
+	return was.Trouble || was.FullMemory
+}
+
+// judgeRefusal judges an error reply that has a cause. The caller sets what it knows of the case.
+func (w *world) judgeRefusal(victim string, at *machine, what, text string, began time.Time, c refusal.Case) {
+	if c.Cause = refusal.CauseOf(text); c.Cause == refusal.None {
+		return
+	}
+	if c.Cause == refusal.FullMemory || c.Cause == refusal.FullDisks {
+		w.reach(refusedAtLimit)
+	}
+	w.judged(rightRefusals)
+	if err := c.Judge(w.conditionsSince(began)); err != nil && !w.ending.Load() {
+		w.violate(rightRefusals, victim, "%s has refused %.200s after %v, although %v: %s", at.name, what, c.Took.Round(time.Millisecond), err, text)
+	}
+}
+
+// judgeError is judgeRefusal for a client of which little is known.
+func (w *world) judgeError(addr string, args []string, text string, began time.Time) {
+	at := w.machines[slices.Index(w.addrs(respPort), addr)]
+	w.judgeRefusal("", at, args[0], text, began, refusal.Case{Took: time.Since(began)})
+}
