@@ -12,7 +12,6 @@ import (
 	"hash/crc32"
 	iofs "io/fs"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -103,9 +102,9 @@ func OpenOn(on *host.Host, path string, watch *saferaft.DiskWatch, onFatal func(
 	return s, nil
 }
 
-// asDamage marks the error for a file that stays unreadable.
+// asDamage marks the error for a file that stays unreadable, or that BoltDB does not recognize.
 func asDamage(err error) error {
-	if errors.Is(err, vfs.ErrUnreadable) {
+	if errors.Is(err, vfs.ErrUnreadable) || errors.Is(err, bolterrors.ErrIncompatibleValue) || errors.Is(err, bolterrors.ErrInvalid) {
 		return fmt.Errorf("%w: %w", bitcask.ErrCorrupt, err)
 	}
 	return err
@@ -116,35 +115,41 @@ func asDamage(err error) error {
 type boltFile struct {
 	*raftboltdb.BoltStore
 	path string
+	mu   sync.Mutex // is held during Set, so that no write changes the pages while they are checked
 }
 
-func (f boltFile) Set(key, value []byte) error {
-	if _, err := vfs.ReadFile(vfs.OS(), f.path); errors.Is(err, vfs.ErrUnreadable) {
+func (f *boltFile) Set(key, value []byte) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	data, err := vfs.ReadFile(vfs.OS(), f.path)
+	if errors.Is(err, vfs.ErrUnreadable) {
 		return asDamage(err)
+	}
+	if err == nil { // otherwise the open file may still be sound
+		if err := checkPages(data); err != nil {
+			return err
+		}
 	}
 	return f.BoltStore.Set(key, value)
 }
 
 func openBolt(path string) (host.Votes, error) {
-	if err := readBolt(path); err != nil {
+	if err := checkBolt(path); err != nil {
 		return nil, err
 	}
-	db, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(false), MsgpackUseNewTimeFormat: true})
-	return boltFile{db, path}, err
+	db, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(), MsgpackUseNewTimeFormat: true})
+	return &boltFile{BoltStore: db, path: path}, err
 }
 
-func boltOptions(readOnly bool) *bbolt.Options {
+func boltOptions() *bbolt.Options {
 	return &bbolt.Options{
 		Timeout:        time.Second, // a second process gets an error instead of waiting for ever
 		NoFreelistSync: true,
 		FreelistType:   bbolt.FreelistMapType,
-		ReadOnly:       readOnly,
 	}
 }
 
-// readBolt reads the ballot, so that BoltDB panics here if a page is damaged. When BoltDB opens the
-// file for writing, it reads pages on a goroutine of its own, where nobody can catch the panic.
-func readBolt(path string) error {
+func checkBolt(path string) error {
 	data, err := vfs.ReadFile(vfs.OS(), path) // see boltFile
 	if errors.Is(err, iofs.ErrNotExist) || (err == nil && len(data) == 0) {
 		return nil // the file will be created
@@ -152,20 +157,7 @@ func readBolt(path string) error {
 	if err != nil {
 		return err
 	}
-	db, err := bbolt.Open(path, 0o600, boltOptions(true))
-	if _, ofSystem := errors.AsType[syscall.Errno](err); err != nil && !ofSystem && !errors.Is(err, bolterrors.ErrTimeout) {
-		return fmt.Errorf("%w: %w", bitcask.ErrCorrupt, err) // no root page is valid, or the file is too short
-	}
-	if err != nil {
-		return err
-	}
-	defer func() { _ = db.Close() }() // nothing was written
-	return db.View(func(tx *bbolt.Tx) error {
-		if b := tx.Bucket([]byte("conf")); b != nil { // raft-boltdb's name
-			b.Get(keyBallot)
-		}
-		return nil
-	})
+	return checkPages(data)
 }
 
 // load reads the stored values. An earlier version of this program may have stored a term and a

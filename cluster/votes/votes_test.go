@@ -80,14 +80,14 @@ func TestCrashBetweenTheTwoWritesOfAVote(t *testing.T) {
 // TestVotesAreSynced: a node that forgets its vote in a power cut can vote twice. raft.db does not
 // go through vfs, so no test can cut its power. So this test checks the options of BoltDB.
 func TestVotesAreSynced(t *testing.T) {
-	if o := boltOptions(false); o.NoSync || o.NoGrowSync {
+	if o := boltOptions(); o.NoSync || o.NoGrowSync {
 		t.Errorf("BoltDB would not sync: %+v", o)
 	}
 }
 
 func TestStoreKeepsWhatRaftStores(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "raft.db")
-	db, err := bbolt.Open(path, 0o600, boltOptions(false)) // a process was killed before it made the bucket
+	db, err := bbolt.Open(path, 0o600, boltOptions()) // a process was killed before it made the bucket
 	must(t, err)
 	_ = db.Close()
 	s := testStable(t, path)
@@ -176,7 +176,7 @@ func TestDamagedTermOrVoteIsRefused(t *testing.T) {
 func TestVoteOfAnEarlierVersionIsTaken(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "raft.db")
 	for _, term := range []uint64{5, 8} {
-		old, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(false)})
+		old, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions()})
 		must(t, err)
 		vote := append(binary.BigEndian.AppendUint64(nil, term), "a:1"...)
 		must(t, errors.Join(old.SetUint64(keyCurrentTerm, term), old.Set(keyVote, vote), old.Close()))
