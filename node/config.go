@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/internal/server"
 	"github.com/raftcask/raftcask/internal/server/settings"
 	"github.com/raftcask/raftcask/internal/sys/flagset"
 	"github.com/raftcask/raftcask/internal/sys/logging"
@@ -27,18 +28,22 @@ type Config struct {
 	Dir string
 
 	// Addr is the host:port at which other nodes find this one, by TCP and UDP. Raft gets a free
-	// port on the same host. The default is a free port on loopback.
+	// port on the same host. The default is a free port on loopback. A new node is named after its
+	// Addr, unless the setting "id" names it.
 	Addr string
 	// Join has the Addr of all nodes, and may be the same list for each. Nodes with empty
-	// directories found a cluster as soon as all of them run, or else join the one that exists. A
-	// new node without Join founds a cluster by itself.
+	// directories found a cluster as soon as all of them run, or else join the one that exists. With
+	// only one address, the node only joins. A new node without Join founds a cluster by itself.
 	Join []string
+	// JoinOnly keeps the node from founding a cluster. Set it once the cluster runs: otherwise the
+	// nodes found a second one if all their directories seem empty, as when no volume is mounted.
+	JoinOnly bool
 
 	// Secret is the text from "raftcask secret". All nodes need the same one. A node without a
 	// secret listens only on loopback.
 	Secret string
-	// Password is the first password of the user default in a new cluster. Without one, only
-	// clients on the nodes' own machines get in.
+	// Password is that of the user default. A cluster that has no users yet stores it; later, only
+	// ACL SETUSER changes it. Without one, only clients on the nodes' own machines get in.
 	Password string
 
 	// Settings has any other settings, by their names in the configuration file, such as
@@ -64,21 +69,43 @@ func (c *Config) options() (_ *settings.Options, flushLog func(), _ error) {
 		return nil, nil, err
 	}
 	useDefaults(o, flags)
+	if err := c.check(o, flags); err != nil {
+		return nil, nil, err
+	}
 	variables := map[string]string{flagset.SecretVariable: c.Secret, flagset.PasswordVariable: c.Password}
 	if err := o.Complete(flags, func(name string) string { return variables[name] }); err != nil {
 		return nil, nil, err
-	}
-	if len(c.Client.Addrs) > 0 || c.Client.Dialer != nil {
-		return nil, nil, errors.New("the client in Config.Client reaches only this node: leave out Addrs and Dialer, or use client.New")
-	}
-	if (o.ClientTLS.Cert == "") != (c.Client.TLS == nil) {
-		return nil, nil, errors.New("the setting tls-cert and Config.Client.TLS belong together: client.LoadTLS makes the latter")
 	}
 	o.Version = version()
 	if c.adjust != nil {
 		c.adjust(o)
 	}
 	return o, c.openLog(o, flags), nil
+}
+
+// check finds the mistakes that only a Config can have.
+func (c *Config) check(o *settings.Options, flags *pflag.FlagSet) error {
+	unprotected := c.Secret == "" && o.Access.SecretFile == "" && !o.Access.AlsoOpen
+	switch {
+	case slices.ContainsFunc(c.Join, func(addr string) bool { return strings.TrimSpace(addr) == "" }):
+		return errors.New("an address in Config.Join is empty")
+	case c.JoinOnly && (len(o.Join) == 0 || flags.Changed("bootstrap-expect")):
+		return errors.New("a node with Config.JoinOnly needs Join, and no bootstrap-expect")
+	case unprotected && !server.Loopback(o.Gossip.Bind):
+		return fmt.Errorf("a node without a secret listens only on loopback, not on %s: give all nodes the output of \"raftcask secret\" in Config.Secret", o.Gossip.Bind)
+	case len(c.Client.Addrs) > 0 || c.Client.Dialer != nil:
+		return errors.New("the client in Config.Client reaches only this node: leave out Addrs and Dialer, or use client.New")
+	case (o.ClientTLS.Cert == "") != (c.Client.TLS == nil):
+		return errors.New("the setting tls-cert and Config.Client.TLS belong together: client.LoadTLS makes the latter")
+	}
+	return nil
+}
+
+// founds reports whether the node founds a cluster with those of Join. One address is a seed, and
+// no list of all nodes: if the seed had lost its directory, the two would found a second cluster.
+func (c *Config) founds(o *settings.Options) bool {
+	listed := slices.Compact(slices.Sorted(slices.Values(o.Join)))
+	return len(listed) > 1 && !c.JoinOnly && o.BootstrapExpect == 0 && !o.NonVoter
 }
 
 // set sets the flags from the fields, from Settings, and last from the file.

@@ -3,6 +3,8 @@ package node
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -113,6 +115,31 @@ func TestFailedWriteOfATermEndsNoProgram(t *testing.T) {
 	wantCause(t, nodes[i].Close(), "term and vote")
 	disks[i].failsVotes.Store(false)
 	wantCount(t, startAll(t, all[i:i+1])[0], 2)
+}
+
+func TestCopyWhoseVotesAreWipedHeals(t *testing.T) {
+	t.Parallel()
+	all := copies(t)
+	nodes := startAll(t, all)
+	wantCount(t, nodes[0], 1)
+	leader := leaderOf(t, nodes)
+	i := (leader + 1) % 3
+	files, err := filepath.Glob(filepath.Join(all[i].Dir, "*", "*", "raft.db"))
+	if err != nil || len(files) != 1 {
+		t.Fatal(files, err)
+	}
+	must(t, os.Truncate(files[0], 0))
+	must(t, nodes[leader].Close()) // the next term must be stored
+	startAll(t, all[leader:leader+1])
+	rig.Eventually(t, func() error {
+		if info, err := os.Stat(files[0]); err != nil || info.Size() == 0 {
+			return errors.Join(err, errors.New("the file is still empty"))
+		}
+		return nil
+	})
+	must(t, nodes[i].Ready(patient(t)))
+	wantCount(t, nodes[i], 2)
+	must(t, nodes[i].Close())
 }
 
 func TestLoneNodeAcknowledgesNothingAfterAFailedSync(t *testing.T) {

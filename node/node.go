@@ -53,7 +53,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, fmt.Errorf("node: %w", err)
 	}
 	defer flushLog()
-	guest, err := server.StartGuest(ctx, o.Config)
+	guest, err := server.StartGuest(ctx, o.Config, cfg.founds(o))
 	if err != nil {
 		return nil, fmt.Errorf("node: %w", err)
 	}
@@ -77,11 +77,11 @@ var errOtherNode = errors.New("the client of an embedded node uses only that nod
 func (n *Node) newClient(options client.Options, password string) (*client.Client, error) {
 	own := n.Addr("resp-addr")
 	options.Addrs = []string{own}
-	options.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+	options.Dialer = func(ctx context.Context, _, addr string) (net.Conn, error) {
 		if addr != own {
 			return nil, errOtherNode
 		}
-		return new(net.Dialer).DialContext(ctx, network, n.server.RespListener())
+		return n.server.Dial(ctx)
 	}
 	if options.Username == "" && options.Password == "" {
 		options.Password = password
@@ -152,9 +152,9 @@ func (n *Node) endError() error {
 	return errors.New("node: closed")
 }
 
-// Wait returns why the node has ended by itself: a sync has failed or hangs, its data is damaged
-// and cannot heal, or it has left its cluster. The other nodes go on without it. Call Close then,
-// and Start when the cause is cured. Wait returns nil when ctx ends or Close is called.
+// Wait returns why the node has ended by itself, for example because a sync has failed or hangs, or
+// because it has left its cluster. The other nodes go on without it. Call Close then, and Start when
+// the cause is cured. Wait returns nil when ctx ends or Close is called.
 func (n *Node) Wait(ctx context.Context) error {
 	select {
 	case <-n.ended:

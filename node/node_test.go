@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"os"
@@ -121,12 +122,55 @@ func TestCopyWithALostDirectoryFoundsNoSecondCluster(t *testing.T) {
 	for _, n := range nodes {
 		must(t, n.Close())
 	}
+	for _, cfg := range all {
+		cfg.Settings["replace-after"] = "1s"
+	}
 	all[0].Dir = t.TempDir()
 	empty := start(t, all[0])
 	awaitLack(t, empty, "where a cluster may exist")
 	startAll(t, all[1:])
 	must(t, empty.Ready(patient(t)))
 	wantCount(t, empty, 2)
+	rig.Eventually(t, func() error { // it takes its old place, and leaves no dead member behind
+		reply, err := empty.Client().Do(t.Context(), "RAFTCASK", "MEMBERS")
+		if text := fmt.Sprint(reply); strings.Count(text, `"id"`) != 3 || strings.Contains(text, "unreachable") {
+			return errors.Join(err, errors.New(text))
+		}
+		return nil
+	})
+}
+
+func TestNodesThatOnlyJoinFoundNothing(t *testing.T) {
+	t.Parallel()
+	told, seeded := copies(t), copies(t)
+	var nodes []*Node
+	for i := range 3 {
+		told[i].JoinOnly, seeded[i].Join = true, seeded[i].Join[:1]
+		nodes = append(nodes, start(t, told[i]), start(t, seeded[i]))
+	}
+	startAll(t, copies(t)) // meanwhile, these found theirs
+	for _, n := range nodes {
+		awaitLack(t, n, "it only joins one that exists")
+	}
+}
+
+func TestLateVolumeOfAnotherClusterReachesTheProgram(t *testing.T) {
+	t.Parallel()
+	volume := config(t)
+	volume.Addr = harness.FreeAddr(t)
+	n := start(t, volume)
+	wantCount(t, n, 1)
+	must(t, n.Close())
+
+	cfg := volume
+	cfg.Dir, cfg.Join, cfg.Settings["bootstrap-expect"] = filepath.Join(t.TempDir(), "data"), []string{volume.Addr}, "1"
+	n = start(t, cfg)
+	wantCount(t, n, 1)
+	must(t, os.Rename(cfg.Dir, cfg.Dir+".hidden"))
+	must(t, os.Rename(volume.Dir, cfg.Dir))
+	wantCause(t, n.Wait(patient(t)), "late mount")
+	wantCause(t, n.Close(), "late mount")
+	wantCount(t, start(t, cfg), 2)
 }
 
 func TestNodeThatLeavesItsClusterTellsItsProgram(t *testing.T) {
@@ -182,8 +226,10 @@ func TestMistakesAreNamedAndLeaveNothingOpen(t *testing.T) {
 	for want, mistake := range map[string]func(*Config){
 		"Config.Dir":                  func(c *Config) { c.Dir = "" },
 		"is held by process":          func(c *Config) { c.Dir = used.Dir },
-		"without a secret":            func(c *Config) { c.Addr = "192.0.2.1:10379" },
+		"in Config.Secret":            func(c *Config) { c.Addr = "192.0.2.1:10379" },
 		`"raftcask secret" makes one`: func(c *Config) { c.Secret = "hunter2" },
+		"Join is empty":               func(c *Config) { c.Join = []string{""} },
+		"JoinOnly needs Join":         func(c *Config) { c.JoinOnly = true },
 		"needs a host":                func(c *Config) { c.Join = []string{":1"} },
 		"leave out Addrs":             func(c *Config) { c.Client.Addrs = []string{"a:1"} },
 		"no Database 99":              func(c *Config) { c.Client.Database = 99 },

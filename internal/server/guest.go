@@ -1,12 +1,17 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
+	"net"
+	"os"
 	"strings"
 	"time"
 
+	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -14,16 +19,32 @@ import (
 // and it can end without the process.
 type Guest struct{ first *Server }
 
-// StartGuest is Start for a Guest. With Join and without BootstrapExpect, the node does what
-// "raftcask cluster init" does, because a program has no operator at its first start.
-func StartGuest(ctx context.Context, cfg Config) (*Guest, error) {
-	cfg.guest = true
-	cfg.inits = len(cfg.Join) > 0 && cfg.BootstrapExpect == 0 && !cfg.NonVoter
+// StartGuest is Start for a Guest. If inits is true, the node does what "raftcask cluster init"
+// does, because a program has no operator at its first start.
+func StartGuest(ctx context.Context, cfg Config, inits bool) (*Guest, error) {
+	cfg.guest, cfg.inits, cfg.newName = true, inits, nameOfAddr(cfg.Gossip)
 	s, err := Start(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
 	return &Guest{s}, nil
+}
+
+// nameOfAddr returns a name by which a node that has lost its directory takes its old place. It is
+// empty if the address may be another one at the next start.
+func nameOfAddr(gossip Address) string {
+	host, port, _ := net.SplitHostPort(cmp.Or(gossip.Advertise, gossip.Bind)) // the settings have checked both
+	if port == "0" {
+		_, port, _ = net.SplitHostPort(gossip.Bind)
+	}
+	if host == "" || net.ParseIP(host).IsUnspecified() {
+		host, _ = os.Hostname()
+	}
+	name := strings.ReplaceAll(host, ":", ".") + "-" + port
+	if host == "" || port == "0" || datadir.CheckName(name) != nil {
+		return ""
+	}
+	return name
 }
 
 func (g *Guest) current() *Server { return g.first.supervisor.current.Load() }
@@ -55,12 +76,15 @@ func (g *Guest) Abort() error {
 // Serves returns nil if the node is a member, and has applied what its leader has committed.
 func (g *Guest) Serves(ctx context.Context) error {
 	s := g.current()
-	if s.stopping.Load() {
-		return errors.New("the node is healing or stopping")
+	if err := s.closedBecause(); err != nil {
+		return err
 	}
 	node := s.node.Load()
 	if why := s.lacks.Load(); why != nil && node.ClusterID() == "" {
 		return errors.New("the node is in no cluster yet: " + *why)
+	}
+	if err := node.Ready(); err != nil && node.ClusterID() == "" && !s.cfg.inits && s.cfg.BootstrapExpect == 0 {
+		return fmt.Errorf("%w; it only joins one that exists, because Join does not list several nodes, or JoinOnly is set", err)
 	}
 	if err := node.Ready(); err != nil {
 		return err
@@ -70,6 +94,17 @@ func (g *Guest) Serves(ctx context.Context) error {
 	defer cancel()
 	_ = node.NeedLevel(limit, 1)
 	return node.Freshen(ctx)
+}
+
+// closedBecause returns nil unless the parts are stopped, or about to stop.
+func (s *Server) closedBecause() error {
+	if p := s.patient.Load(); p != nil {
+		return errors.New(p.State().String())
+	}
+	if s.stopping.Load() {
+		return errors.New("the node is stopping, or starting anew")
+	}
+	return nil
 }
 
 // firstLevelTime is far more than a new cluster needs to reach its feature level.
@@ -94,8 +129,14 @@ func (g *Guest) Addr(setting string) string {
 	return ""
 }
 
-// RespListener returns where this machine reaches the RESP port. A healing may change that.
-func (g *Guest) RespListener() string { return g.current().resp.Addr().String() }
+// Dial connects to the RESP port. It refuses while that is closed, because another program may get it.
+func (g *Guest) Dial(ctx context.Context) (net.Conn, error) {
+	s := g.current()
+	if err := s.closedBecause(); err != nil {
+		return nil, err
+	}
+	return new(net.Dialer).DialContext(ctx, "tcp", s.resp.Addr().String())
+}
 
 // initPause is the mean time between two tries to found a cluster. The pauses are random, because
 // two nodes that try at the same moment stop each other.
@@ -104,8 +145,14 @@ const initPause = 400 * time.Millisecond
 // initCluster founds a cluster when all nodes of Join have met, unless one of them knows a cluster.
 func (s *Server) initCluster(ctx context.Context) {
 	node := s.node.Load()
+	if node.ClusterID() != "" {
+		return
+	}
 	for wait.For(ctx, initPause/2+rand.N(initPause)) {
 		result, err := node.Init(ctx, 0)
+		if strings.HasPrefix(result.Message, "founded") { // it may be a mistake, if volumes are not mounted
+			s.log.Warn("all nodes of Join had empty data directories, so they have " + result.Message)
+		}
 		if err != nil || result.Done { // it refuses only a read replica
 			s.lacks.Store(nil)
 			return

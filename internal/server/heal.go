@@ -74,7 +74,8 @@ func (v *supervisor) run(ctx context.Context) error {
 		if why == nil {
 			return err
 		}
-		if s.clusterID() != "" {
+		served := s.clusterID()
+		if served != "" {
 			v.cfg.foundNothing() // whatever the directory has now
 		}
 		limit, cancel := context.WithTimeout(ctx, handOverTime)
@@ -88,6 +89,10 @@ func (v *supervisor) run(ctx context.Context) error {
 		}
 		v.current.Store(s)
 		v.stopped = false
+		if now := s.clusterID(); v.cfg.guest && served != "" && now != "" && now != served { // its client refuses that cluster
+			return fmt.Errorf("the data directory %s was replaced by one of cluster %s, as by a late mount; "+
+				"what this node has acknowledged so far is in cluster %s, whose directory is below the mount", v.cfg.DataDir, now, served)
+		}
 	}
 }
 
@@ -135,7 +140,7 @@ func open(ctx context.Context, cfg Config, last *Server, why restart) (*Server, 
 		if why.damage != nil {
 			healing, err := last.awaitHealing(ctx, why.damage)
 			if ctx.Err() != nil {
-				return nil, context.Cause(ctx)
+				return nil, fmt.Errorf("%w: the node was waiting to heal: %s", context.Cause(ctx), why.damage.Error())
 			}
 			switch {
 			case errors.Is(err, datadir.ErrReplaced):
@@ -188,8 +193,7 @@ func (s *Server) awaitHealing(ctx context.Context, damage error) (_ datadir.Heal
 	}
 	closers = append(closers, lock.Close)
 
-	var patient atomic.Pointer[cluster.Patient]
-	peer, err := transport.ListenPeer(s.peerConfig(func() string { return patient.Load().ClusterID() }, nil))
+	peer, err := transport.ListenPeer(s.peerConfig(func() string { return s.patient.Load().ClusterID() }, nil))
 	if err != nil {
 		return datadir.Healing{}, fmt.Errorf("open the peer port: %w", err)
 	}
@@ -204,7 +208,7 @@ func (s *Server) awaitHealing(ctx context.Context, damage error) (_ datadir.Heal
 	if err != nil {
 		return datadir.Healing{}, err
 	}
-	patient.Store(p)
+	s.patient.Store(p)
 	closers = append(closers, p.Close)
 	peer.Handle(transport.KindControl, func(ctx context.Context, from transport.Hello, req []byte) ([]byte, error) {
 		return p.HandleControl(ctx, from.NodeID, req)

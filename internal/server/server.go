@@ -117,8 +117,9 @@ type Server struct {
 	fatal    chan error      // capacity 1, because only the first error matters
 	left     <-chan struct{} // closed when the node has left its cluster
 
-	heal       chan datadir.Healing // gets the leader's permission; capacity 1
-	supervisor *supervisor          // only in the value that Start has returned (heal.go)
+	patient    atomic.Pointer[cluster.Patient] // set when the parts have stopped, and the node waits to heal
+	heal       chan datadir.Healing            // gets the leader's permission; capacity 1
+	supervisor *supervisor                     // only in the value that Start has returned (heal.go)
 }
 
 // Start runs a node. It returns when the node listens on all its ports. The node may join a cluster
@@ -153,6 +154,9 @@ func (s *Server) start(ctx context.Context, healing *datadir.Healing) error {
 		if err := datadir.BeginHealing(s.guard, s.cfg.DataDir, *healing); err != nil {
 			return err
 		}
+	}
+	if s.cfg.ID == "" && s.cfg.newName != "" && !HasIdentity(s.cfg.DataDir) {
+		s.cfg.ID = s.cfg.newName
 	}
 	id, err := datadir.NodeIDOn(s.cfg.Host.Disk(), s.cfg.DataDir, s.cfg.ID)
 	if errors.Is(err, cluster.ErrConfig) {

@@ -64,8 +64,7 @@ func NewCluster(t testing.TB, n int, configure ...func(i int, cfg *node.Config))
 		name := "n" + strconv.Itoa(i)
 		cfg := node.Config{
 			Dir: filepath.Join(dir, name), Logger: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn})),
-			// A node keeps two segments of disk space in reserve.
-			Settings: map[string]string{"id": name, "bootstrap-expect": strconv.Itoa(n), "segment-bytes": "16MiB"},
+			Settings: map[string]string{},
 		}
 		for _, m := range c.members {
 			cfg.Join = append(cfg.Join, m.ports["gossip-addr"])
@@ -73,6 +72,10 @@ func NewCluster(t testing.TB, n int, configure ...func(i int, cfg *node.Config))
 		for _, change := range configure {
 			change(i, &cfg)
 		}
+		// A node keeps two segments of disk space in reserve.
+		settings := map[string]string{"id": name, "bootstrap-expect": strconv.Itoa(n), "segment-bytes": "16MiB"}
+		maps.Copy(settings, cfg.Settings)
+		cfg.Settings = settings
 		c.members = append(c.members, &member{cfg: cfg})
 		c.start(i)
 	}
@@ -91,10 +94,9 @@ func (c *Cluster) keepAddresses() {
 		all = append(all, m.ports["gossip-addr"])
 	}
 	for _, m := range c.members {
-		m.cfg.Settings = maps.Clone(m.cfg.Settings) // configure may have given all nodes one map
 		maps.Copy(m.cfg.Settings, m.ports)
 		delete(m.cfg.Settings, "bootstrap-expect")
-		m.cfg.Addr, m.cfg.Join = "", all
+		m.cfg.Addr, m.cfg.Join, m.cfg.JoinOnly = "", all, true
 	}
 }
 

@@ -29,7 +29,9 @@ func wantCount(t *testing.T, c *nodetest.Cluster, want int64) {
 func TestClusterKeepsItsDataAndAddressesAndEndsWithTheTest(t *testing.T) {
 	goroutines, dir := runtime.NumGoroutine(), ""
 	t.Run("test", func(t *testing.T) {
-		c := nodetest.NewCluster(t, 3, func(_ int, cfg *node.Config) { dir, cfg.Password = cfg.Dir, "a password" })
+		c := nodetest.NewCluster(t, 3, func(_ int, cfg *node.Config) {
+			dir, cfg.Password, cfg.Settings = cfg.Dir, "a password", map[string]string{"max-memory": "1GiB"}
+		})
 		addrs := c.Addrs()
 		wantCount(t, c, 1)
 		old := c.Leader()
