@@ -36,10 +36,13 @@ type commander struct {
 
 // flushes counts the calls of FLUSHALL, which take the keys of all clients. One that never ends,
 // because nobody can tell its outcome, stops them.
-type flushes struct{ begun, ended, applied atomic.Int32 }
+type flushes struct {
+	begun, ended, applied atomic.Int32
+	last                  moment // when one was applied
+}
 
 func sendCommands(p *program) {
-	if oneIn(3) { // beside etcd's keys, FLUSHALL takes another way
+	if oneIn(4) { // beside etcd's keys, FLUSHALL takes another way
 		_, _ = p.sendOne(etcdArgs(&mvcc.Request{Verb: mvcc.Put, Span: mvcc.Span{Key: []byte("beside")}})) // either way is right
 	}
 	var resting atomic.Bool
@@ -108,7 +111,7 @@ func (c *commander) draw() (steps []*model.Step) {
 			add(false, args)
 		}
 	}
-	if oneIn(600) || oneIn(100) && c.someNodeLags() {
+	if oneIn(600) || oneIn(10) && c.someNodeLags() && !c.flushes.last.since(time.Now().Add(-5*time.Second)) {
 		add(oneIn(3), c.source.Flush())
 		if last := steps[len(steps)-1]; last.Atomic {
 			last.Commands = [][]string{c.source.Next(), last.Commands[0], c.source.Next()}
@@ -150,12 +153,13 @@ func (c *commander) play(steps []*model.Step) {
 		c.model.Reset(c.source.Prefix)
 	}
 	flush := slices.IndexFunc(steps, func(s *model.Step) bool { return has(s, "FLUSHALL") })
-	if flush >= 0 {
-		begun = c.flushes.begun.Add(1)
+	timeout := c.someTimeout()
+	if flush >= 0 { // the other clients wait for its outcome
+		begun, timeout = c.flushes.begun.Add(1), min(timeout, time.Second)
 	}
 	c.stepsLeft -= len(steps)
 	db := c.databases[rand.IntN(8)/7]
-	sent := c.carry(db, steps, c.someTimeout())
+	sent := c.carry(db, steps, timeout)
 	inDoubt := slices.DeleteFunc(slices.Clone(steps), func(s *model.Step) bool { return s.Outcome != model.Unknown || !s.Writes() })
 	if slices.ContainsFunc(inDoubt, func(s *model.Step) bool { return has(s, "FLUSHALL", "FLUSHDB") }) {
 		c.say("cannot learn the outcome of a flush, which ends all commands")
@@ -177,6 +181,7 @@ func (c *commander) endFlush(s *model.Step) {
 		c.say("has flushed all keys")
 		c.flushed++
 		c.flushes.applied.Add(1)
+		c.flushes.last.note()
 		if c.someNodeLags() {
 			c.reach(flushedPastNode)
 		}
