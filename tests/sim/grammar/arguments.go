@@ -121,8 +121,8 @@ func (d *draft) ofBits(name string) (string, bool) {
 		return "", false
 	}
 	switch name {
-	case "offset": // few, so that bits are cleared again
-		return strconv.Itoa(d.Size*oneOf(d.rng, 0, 100, 250, 300) + oneOf(d.rng, 0, 0, 7)), true
+	case "offset": // few, so that bits are cleared again; from 150 members on, a node cuts the string
+		return strconv.Itoa(min(d.Size, 200)*oneOf(d.rng, 0, 1000, 3600, 4000) + oneOf(d.rng, 0, 0, 0, 7)), true
 	case "value", "bit":
 		if d.name == "bitfield" {
 			return d.pick("0", d.between(0, 300)), true

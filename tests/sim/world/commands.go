@@ -107,6 +107,9 @@ func (c *commander) draw() (steps []*model.Step) {
 			add(true, model.Audit(c.source.Key())...)
 		case n < 18 && model.Exact(args):
 			add(false, grammar.Script(args, n == 12))
+		case n < 33 && len(args) > 1 && slices.Contains(c.source.Keys(), args[1]): // before others hide its effect
+			add(false, args)
+			add(true, model.Audit(args[1])...)
 		default:
 			add(false, args)
 		}
