@@ -125,7 +125,7 @@ func (c *courier) receive(s *model.Step) (reply any, err error) {
 	}
 	reply, err = c.conn.conn.Receive()
 	if _, failed := reply.(harness.RedisError); failed && refused != "" {
-		return refused, nil
+		reply = refused
 	}
 	return reply, err
 }

@@ -30,6 +30,7 @@ type keyUsers struct {
 	*program
 	ledger   *ledger.Ledger
 	compacts bool
+	groupsIn int // a stream begins a group of watches one time in so many
 
 	mu     sync.Mutex
 	values int     // so far; each put has another one
@@ -37,14 +38,14 @@ type keyUsers struct {
 }
 
 func useEtcdKeys(p *program) {
-	u := &keyUsers{program: p, ledger: ledger.New(), compacts: rand.IntN(2) == 0 || p.plan.focus == onEtcd && !oneIn(3)}
+	u := &keyUsers{program: p, ledger: ledger.New(), groupsIn: 10, compacts: rand.IntN(2) == 0 || p.plan.focus == onEtcd && !oneIn(3)}
 	u.ledger.OthersCompact, u.ledger.LeaseSlack = p.compacted.Load, workload.ClockSlack
 	if p.plan.timeMayBeLost() {
 		u.ledger.LeaseSlack = time.Hour
 	}
-	visitors, watchers := 3, 1
+	visitors, watchers, replayPause := 3, 1, 25*time.Second
 	if p.plan.focus == onEtcd {
-		visitors, watchers = 8, 3
+		visitors, watchers, replayPause, u.groupsIn = 8, 3, time.Second, 2
 	}
 	for range visitors {
 		p.repeat(200*time.Millisecond, u.visit)
@@ -55,7 +56,7 @@ func useEtcdKeys(p *program) {
 	for range watchers {
 		p.repeat(time.Second, u.watch)
 	}
-	p.repeat(time.Second*p.plan.leisure()*p.plan.leisure(), u.compactAndReplay)
+	p.repeat(replayPause, u.compactAndReplay)
 	p.finals = append(p.finals, u.judge)
 }
 

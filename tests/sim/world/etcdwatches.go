@@ -88,7 +88,7 @@ func (u *keyUsers) newStream(c etcdConn) *watchStream {
 
 // sendSome sends one request, or begins several nearly equal watches at one moment.
 func (s *watchStream) sendSome() error {
-	if !oneIn(2 * int(s.plan.leisure())) {
+	if !oneIn(s.groupsIn) {
 		return s.Send(s.someRequest())
 	}
 	d := s.newDraft()

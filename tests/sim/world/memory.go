@@ -30,7 +30,7 @@ func (w *world) limitMemory() {
 		return
 	}
 	w.compacted.Store(true)
-	for end := time.Now().Add(w.plan.stormTime); time.Until(end) > 10*time.Second; time.Sleep(upTo(2 * time.Second * w.plan.leisure())) {
+	for end := time.Now().Add(w.plan.stormTime); time.Until(end) > 10*time.Second; time.Sleep(upTo(w.plan.eased(2 * time.Second))) {
 		used := w.memory.used.Load()
 		limit := used - rand.Int64N(used/8+1)
 		if w.plan.focus == onCommands && oneIn(2) { // its clients delete so much that they would soon have room

@@ -147,12 +147,12 @@ func (p *plan) hasLoad() bool {
 	return slices.ContainsFunc(p.programs, func(k kind) bool { return k.name == slowScripts || k.name == greedyClient })
 }
 
-// leisure is the factor for the pauses between costly checks. A broad run has enough else to do.
-func (p *plan) leisure() time.Duration {
+// eased makes the pause between costly checks longer in a broad run, which has enough else to do.
+func (p *plan) eased(pause time.Duration) time.Duration {
 	if p.focus == broad {
-		return 5
+		return 5 * pause
 	}
-	return 1
+	return pause
 }
 
 func (p *plan) String() string {

@@ -28,7 +28,8 @@ func (w *world) judgeRest() {
 			heals = append(heals, w.net.Refuse(addr, m.addr))
 		}
 	}
-	defer all(heals...)()
+	readmit := all(heals...)
+	defer readmit()
 	for _, m := range w.machines {
 		var kept map[string]int64 // what was never empty
 		w.await(leavesNothing, "the queues and budgets of "+m.name+" are empty without clients", func() error {

@@ -43,7 +43,7 @@ func (p *process) restartCopy() {
 	if store.LastIndex() > appliedBy(store) {
 		last, pause = &w.copies.lastAhead, aheadPause
 	}
-	if last.since(time.Now().Add(-pause*w.plan.leisure())) || !oneIn(3) || p.dead.Load() {
+	if last.since(time.Now().Add(-w.plan.eased(pause))) || !oneIn(3) || p.dead.Load() {
 		return
 	}
 	last.note()
