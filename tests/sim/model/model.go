@@ -216,6 +216,11 @@ func (m *Model) addsNothing(s *Step) (nothing bool) {
 				return false
 			}
 			m.run(s.DB, args)
+			for key, now := range m.records() {
+				if now != before[key] && !isOneRecord(now) { // its records outlast a deletion in the same step
+					return false
+				}
+			}
 		}
 		nothing = true
 		for key, now := range m.records() {

@@ -53,6 +53,15 @@ func TestRefusedStepSaysWhetherItAddsToTheIndex(t *testing.T) {
 	}
 }
 
+func TestLargeValueAddsToTheIndexEvenIfItsTransactionDeletesIt(t *testing.T) {
+	for offset, nothing := range map[string]bool{"7": true, "600000": false} {
+		s := &Step{Commands: [][]string{{"SETBIT", "k", offset, "1"}, {"DEL", "k"}}}
+		if got := New("").addsNothing(s); got != nothing {
+			t.Errorf("a bit at %s adds nothing: %t", offset, got)
+		}
+	}
+}
+
 // A second map, with the forms of the highest feature level, stands for a cluster here.
 func TestModelAgreesWithTheHighestLevel(t *testing.T) {
 groups:
