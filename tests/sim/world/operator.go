@@ -309,7 +309,7 @@ func (w *world) readmit(m *machine) (needed bool) {
 	for sure := 0; sure < 3; time.Sleep(time.Second) { // a removal may still be under way
 		var members cluster.Members
 		leader := w.leader()
-		if leader == nil || !w.send(leader, "SET", "operator", "1") || w.askJSON(leader, &members, "RAFTCASK", "MEMBERS") != nil ||
+		if leader == nil || !w.takesWrites(leader) || w.askJSON(leader, &members, "RAFTCASK", "MEMBERS") != nil ||
 			!members.Writes || members.Leader != leader.name {
 			continue
 		}
@@ -331,6 +331,12 @@ func (w *world) readmit(m *machine) (needed bool) {
 		needed, sure = true, 0
 	}
 	return needed
+}
+
+// takesWrites tries a write. A lost voter's limit of memory counts until its removal, so a new key
+// may be refused for that long.
+func (w *world) takesWrites(m *machine) bool {
+	return w.send(m, "SET", "operator", "1") || w.plan.fillsMemory && w.plan.focus != broad && w.send(m, "DEL", "operator")
 }
 
 // presentSecret returns the secret that a new node needs.
