@@ -73,6 +73,7 @@ type Case struct {
 	AddsNothing bool // it adds nothing to the index
 	Tolerated   bool // Redis takes it at its limit on memory
 	OnlyReads   bool // so does its whole pipeline
+	NeedsLog    bool // its pipeline has a transaction, which takes an entry even if it only reads
 	OnlyDeletes bool // and nothing before it in its pipeline was refused
 }
 
@@ -136,9 +137,9 @@ func (c Case) judgeDisks(was Conditions) error {
 	switch {
 	case !was.FullDisk:
 		return errors.New("all disks had room")
-	case c.OnlyReads:
+	case c.OnlyReads && !c.NeedsLog:
 		return errors.New("reads need no room")
-	case c.OnlyDeletes && !was.ReserveUsedUp:
+	case (c.OnlyDeletes || c.OnlyReads) && !was.ReserveUsedUp:
 		return errors.New("the reserve for deletions was not used up")
 	}
 	return nil

@@ -242,8 +242,9 @@ func (c *commander) explain(steps []*model.Step, inDoubt int, flushes int32) (fo
 
 func (c *commander) judgeRefusals(steps []*model.Step, sent delivery) {
 	onlyReads, first := !slices.ContainsFunc(steps, (*model.Step).Writes), true
+	needsLog := slices.ContainsFunc(steps, func(s *model.Step) bool { return s.Atomic })
 	for i, s := range steps {
-		text, r := sent.errors[i], refusal.Case{Held: !c.quick, OnlyReads: onlyReads, AddsNothing: s.AddsNothing}
+		text, r := sent.errors[i], refusal.Case{Held: !c.quick, OnlyReads: onlyReads, NeedsLog: needsLog, AddsNothing: s.AddsNothing}
 		if s.GaveUp && c.objects(rightRefusals, !c.mayGiveUp(sent.began), false) {
 			c.object(rightRefusals, "%v has got nil without any trouble, although there was something to take", s)
 		}
