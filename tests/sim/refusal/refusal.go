@@ -12,6 +12,8 @@ import (
 	"errors"
 	"strings"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // Cause is what an error reply blames.
@@ -22,6 +24,7 @@ const (
 	None       Cause = iota
 	NoLeader         // no leader has taken the command in time
 	OutOfOrder       // the same, but later commands of the pipeline have gone on
+	Unreached        // there is a leader, but the command has not got through to it
 	InDoubt          // the outcome is unknown
 	ReplyLost        // the command was applied
 	FullMemory
@@ -50,6 +53,7 @@ var causes = []struct {
 	{"the reply to this read was lost", OutOfOrder},
 	{"still sorting its keys", OutOfOrder}, // a transaction or a script is not held for that
 	{"needs feature level", LowLevel},
+	{") could not be reached", Unreached},
 	{"TRYAGAIN not applied: ", NoLeader},
 	{"CLUSTERDOWN not applied: ", NoLeader},
 }
@@ -100,6 +104,9 @@ const early = 500 * time.Millisecond
 // Judge returns why the refusal is wrong, or nil.
 func (c Case) Judge(was Conditions) error {
 	switch c.Cause {
+	case Unreached:
+		was.LeaderWait = min(was.LeaderWait, wait.Election)
+		fallthrough
 	case NoLeader:
 		if c.Held && c.Took < was.LeaderWait-early && !was.Leaving && !was.FullDisk && !was.Damage {
 			return errors.New("--leader-wait was not over")

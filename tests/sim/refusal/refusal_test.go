@@ -33,6 +33,8 @@ func TestRefusalNeedsItsCause(t *testing.T) {
 	}{
 		"no leader in an outage":        {Case{Cause: NoLeader, Held: true, Took: 3 * time.Second}, outage, true},
 		"no leader, too early":          {Case{Cause: NoLeader, Held: true, Took: time.Second}, outage, false},
+		"a leader out of reach":         {Case{Cause: Unreached, Held: true, Took: time.Second}, outage, true},
+		"out of reach, at once":         {Case{Cause: Unreached, Held: true}, outage, false},
 		"no leader, for the SDK":        {Case{Cause: NoLeader, Took: time.Second}, outage, true},
 		"no leader without trouble":     {Case{Cause: NoLeader, Took: time.Minute}, Conditions{}, false},
 		"OOM in an outage":              {Case{Cause: FullMemory}, outage, false},
