@@ -48,6 +48,7 @@ func TestHundredStartsLeaveNothingBehind(t *testing.T) {
 			must(t, n.Close())
 			return
 		}
+		must(t, n.Ready(patient(t))) // from then on, a write that takes long has a receipt
 		_, err = n.Client().Do(patient(t), "EVAL", "for i = 1, 20000 do redis.call('SET', 'key:' .. i, i) end", 0)
 		must(t, err)
 		if i%used == 0 {
