@@ -153,8 +153,8 @@ func (n *Node) endError() error {
 }
 
 // Wait returns why the node has ended by itself, for example because a sync has failed or hangs, or
-// because it has left its cluster. The other nodes go on without it. Call Close then, and Start when
-// the cause is cured. Wait returns nil when ctx ends or Close is called.
+// because it has left its cluster. The other nodes go on without it. Call Close then, and Start
+// when the cause is cured. Wait returns nil when ctx ends or Close is called.
 func (n *Node) Wait(ctx context.Context) error {
 	select {
 	case <-n.ended:

@@ -4,7 +4,7 @@ package votes
 // without end, or keeps a lock for ever. So this file checks the pages before BoltDB uses them.
 //
 //	page     number u64, flags u16, count u16, overflow u32, then a meta or count elements
-//	meta     magic u32, version u32, page size u32, flags u32, root u64, …, pages u64, txid u64, FNV-1a u64
+//	meta     magic, version, page size, flags: u32; root, …, pages, txid, FNV-1a: u64
 //	branch   offset u32, key bytes u32, child u64
 //	leaf     flags u32, offset u32, key bytes u32, value bytes u32
 //	bucket   root u64, sequence u64, and its only page if root is 0

@@ -129,7 +129,7 @@ func (g *Guest) Addr(setting string) string {
 	return ""
 }
 
-// Dial connects to the RESP port. It refuses while that is closed, because another program may get it.
+// Dial connects to the RESP port. It refuses while that is closed: another program may have it.
 func (g *Guest) Dial(ctx context.Context) (net.Conn, error) {
 	s := g.current()
 	if err := s.closedBecause(); err != nil {

@@ -117,7 +117,7 @@ func (c *Cluster) openClient() {
 // Client returns a client that knows all nodes, and fails over. Each call returns the same client.
 func (c *Cluster) Client() *client.Client { return c.client }
 
-// Addrs returns the Redis address of each node. A node keeps its addresses when it is started again.
+// Addrs returns the Redis address of each node. A node keeps its addresses when it starts again.
 func (c *Cluster) Addrs() []string {
 	addrs := make([]string, len(c.members))
 	for i, m := range c.members {

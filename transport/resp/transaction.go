@@ -80,8 +80,8 @@ func isExec(args [][]byte) bool {
 	return command.IsWord(args[0], "EXEC")
 }
 
-// refuseExec answers an EXEC that will not run, and ends the transaction as DISCARD does. The client
-// takes it for ended, so its next commands must not be queued.
+// refuseExec answers an EXEC that will not run, and ends the transaction as DISCARD does. The
+// client takes it for ended, so its next commands must not be queued.
 func (c *session) refuseExec(r command.Reply) {
 	c.finishBatch()
 	if c.tx.open {

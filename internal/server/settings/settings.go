@@ -1,4 +1,4 @@
-// Package settings has the one list of a node's settings, for "raftcask serve" and for package node.
+// Package settings has the one list of a node's settings, for "raftcask serve" and package node.
 //
 //	var o settings.Options
 //	o.Register(flags)

@@ -16,8 +16,8 @@ import (
 type courier struct {
 	of *program
 	id string
-	// once: all writes go in ONCE, so that their outcome can be settled. A flush always does, because
-	// a late copy of it would also take the keys of later generations.
+	// once: all writes go in ONCE, so that their outcome can be settled. A flush always does,
+	// because a late copy of it would also take the keys of later generations.
 	once  bool
 	quick bool // its commands are not held without a leader, as those of the SDK
 

@@ -12,8 +12,8 @@
 //  3. Storm: faults overlap, and each one ends by itself.
 //  4. Lasting faults: a majority becomes healthy, and the other nodes' faults stay (lasting.go).
 //  5. All faults end. Some runs then lose leader after leader, or a whole zone (zones.go).
-//  6. The cluster comes to rest. Package workload checks it, its queues must be empty (rest.go), and
-//     its leader must stay (calm.go).
+//  6. The cluster comes to rest. Package workload checks it, its queues must be empty (rest.go),
+//     and its leader must stay (calm.go).
 //  7. Chores with large data (chores.go). Then the cluster is lost for good, and the operator makes
 //     a new one (disaster.go).
 //
