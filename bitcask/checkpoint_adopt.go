@@ -210,7 +210,7 @@ func (a adoption) loadKeys() error {
 	s, st := a.store, a.staging
 	keys, c := s.visible.keys, &st.checkpoint
 	l := &loader{store: s, keys: keys, segments: st.segments, hints: st.hints, point: commitPoint{index: c.AppliedIndex, cleared: c.Cleared}}
-	err := l.loadKeys()
+	err := l.loadKeys(context.Background())
 	if err == nil {
 		return nil
 	}

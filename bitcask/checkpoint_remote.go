@@ -12,9 +12,20 @@ import (
 
 // RemoteCheckpoint backs up a checkpoint that another process holds. That process calls
 // Checkpoint.Describe and Checkpoint.ReadSegment; how their results travel is up to the caller.
+// It has these fields:
+//
+//	Origin      BackupOrigin
+//	Description []byte                                             // from Checkpoint.Describe
+//	Read        func(segment uint32, p []byte, offset int64) error // as Checkpoint.ReadSegment
+//	Progress    func(done, total int64)                            // in bytes; may be nil
+//	FS                                                             // as in Options
 type RemoteCheckpoint = backup.Remote
 
 // BackupOrigin says where the backup of a RemoteCheckpoint came from.
+// It has these fields:
+//
+//	Cluster string // the same for all stores that have the same log
+//	Addr    string // at which the store was reached
 type BackupOrigin = backup.Origin
 
 // OriginOfBackup returns the zero value unless dir holds the backup of a RemoteCheckpoint.

@@ -20,6 +20,7 @@
 //   - [Store.Backup] copies a store that is in use.
 //
 // Most other methods of [Store] serve a consensus protocol, and an application can ignore them.
+// Importing the package registers nothing globally.
 //
 // By default a write is on disk when the call returns. Concurrent writers share one fdatasync. Keys
 // have 1 to 65,535 bytes. All of them are in memory, outside the garbage-collected heap. Each takes

@@ -47,7 +47,18 @@ var (
 )
 
 // CorruptError says where damage was found. It matches ErrCorrupt.
+// It has these fields:
+//
+//	File   string // path
+//	Offset int64  // bytes from the start of the file
+//	Reason string
 type CorruptError = disk.CorruptError
 
 // Damage is a place in a file whose bytes are wrong or cannot be read.
+// It has these fields:
+//
+//	File   string // path
+//	Offset int64  // bytes from the start of the file
+//	Bytes  int64  // length of the damaged part; 0 if unknown
+//	Reason string
 type Damage = disk.Damage

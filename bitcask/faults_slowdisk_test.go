@@ -110,7 +110,7 @@ func TestEntriesThatALargeAppendLeavesOnAFullDiskAreDurable(t *testing.T) {
 			}
 			return nil
 		}))
-		for i := range uint64(6) { // beyond the first allocation
+		for i := range uint64(14) { // beyond the first allocation
 			entries = append(entries, dataEntry(i+15, 1, 1, "key", strings.Repeat("v", mib)))
 		}
 		s := mustOpen(t, o)

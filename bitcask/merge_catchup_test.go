@@ -23,7 +23,10 @@ func briefOptions(fs vfs.FS) *Options {
 }
 
 func TestStoreThatIsOpenOnlyBrieflyStaysSmall(t *testing.T) {
-	const keys, runs = 10, 60
+	const keys, runs, mostData = 10, 60, 50_000
+	// The reserves follow the largest size that background work happened to see, so they differ
+	// from run to run. This is their size for a segment of mostData.
+	const mostReserves = (mostData+3*64<<10)*17/16 + 2*64<<10
 	value := func(run int) string { return fmt.Sprint(run, strings.Repeat("v", 1000)) }
 	programs := map[string]func(s *Store, key string, run int) (alive string, err error){
 		"overwrites": func(s *Store, key string, run int) (string, error) {
@@ -49,7 +52,7 @@ func TestStoreThatIsOpenOnlyBrieflyStaysSmall(t *testing.T) {
 					for run := range runs {
 						time.Sleep(time.Hour)
 						s := mustOpen(t, briefOptions(mem))
-						if st := s.Stats(); st.DiskBytes > 50_000 || st.Segments > 5 {
+						if st := s.Stats(); st.DiskBytes > mostData || st.Segments > 5 {
 							t.Fatalf("after %d runs, 10 KB take %d bytes in %d segments", run, st.DiskBytes, st.Segments)
 						}
 						clear(want)
@@ -66,8 +69,11 @@ func TestStoreThatIsOpenOnlyBrieflyStaysSmall(t *testing.T) {
 					}
 					s := mustOpen(t, briefOptions(mem))
 					wantContents(t, s, want)
-					if must(t, s.Close()); mem.Used() > 340_000 {
-						t.Errorf("all files together, with the reserves, take %d bytes", mem.Used())
+					must(t, s.Close())
+					all := mem.Used()
+					must(t, errors.Join(mem.Remove("db/"+reserveName), mem.Remove("db/"+logReserveName)))
+					if data := mem.Used(); data > mostData || all-data > mostReserves {
+						t.Errorf("the reserves take %d bytes, and the other files %d", all-data, data)
 					}
 				})
 			})

@@ -41,14 +41,17 @@ func (m *merges) makeRoom(ctx context.Context, minDeadPercent int64) (made bool,
 // makeRoomLocked is makeRoom for a caller that holds makingRoom.
 func (m *merges) makeRoomLocked(ctx context.Context, minDeadPercent int64) (made bool, err error) {
 	s := m.store
-	seg := m.emptiest(minDeadPercent)
+	seg, held := m.emptiest(minDeadPercent), m.heldByLog()
 	switch {
 	case s.files.checkpointKeeps(seg):
 		err = s.reserves.borrowFor(s.files.emptyCheckpoint)
 	case seg != nil:
 		err = s.reserves.borrowFor(func() error { return m.mergeAlone(ctx, seg) })
+	case len(held) == 1 && held[0].active.Load(): // the log can leave only a sealed segment behind
+		err = s.reserves.borrowFor(func() error { return s.seal(map[uint32]*segment{held[0].ID: held[0]}) })
 	default:
 		s.reserves.shrinkToFit()
+		m.freeInodes()
 		return false, nil
 	}
 	if errors.Is(err, ErrNoSpace) {
@@ -88,6 +91,27 @@ func (m *merges) emptiest(minDeadPercent int64) (found *segment) {
 		}
 	}
 	return found
+}
+
+// LogHoldsRoom reports whether a merge could make room on a full disk, if a replica's log did not
+// need the segment any more. See ForgetBefore.
+func (s *Store) LogHoldsRoom() bool { return !s.opts.Merge.Disabled && len(s.merges.heldByLog()) > 0 }
+
+// heldByLog returns the segments of a replica's log that are worth a merge on a full disk.
+func (m *merges) heldByLog() (held []*segment) {
+	s := m.store
+	if !s.opts.Replicated {
+		return nil
+	}
+	s.log.mu.RLock()
+	defer s.log.mu.RUnlock()
+	for _, seg := range s.visible.liveSegments() {
+		worth := seg.deadBytes() >= max(seg.Size.Load()*worthOnFullDisk/100, mib)
+		if worth && !seg.leftOut() && !s.log.mergeableLocked(seg) {
+			held = append(held, seg)
+		}
+	}
+	return held
 }
 
 // mergeAlone merges one segment, which may be the active one.

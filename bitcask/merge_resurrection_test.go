@@ -3,6 +3,7 @@ package bitcask
 import (
 	"context"
 	"errors"
+	"path/filepath"
 	"testing"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
@@ -92,7 +93,7 @@ func TestWriteDuringMergeWins(t *testing.T) {
 	var s *Store
 	merging := false
 	o := tinyOptions(simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
-		if merging && op.Kind == simdisk.OpRename && op.To == "db/"+disk.ManifestName {
+		if merging && op.Kind == simdisk.OpRename && op.To == filepath.Join("db", disk.ManifestName) {
 			merging = false // the copies are written, but the keydir does not point to them yet
 			must(t, s.Delete([]byte("deleted")))
 			must(t, s.Put([]byte("put"), []byte("new")))

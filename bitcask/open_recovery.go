@@ -1,6 +1,7 @@
 package bitcask
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -11,7 +12,7 @@ import (
 )
 
 // recover creates a new store, or loads the one in the directory.
-func (s *Store) recover() error {
+func (s *Store) recover(ctx context.Context) error {
 	s.files.pinned = map[uint32]*segment{}
 	m, err := disk.ReadManifest(s.fs, s.path)
 	if err != nil {
@@ -23,7 +24,7 @@ func (s *Store) recover() error {
 	// A process that was killed before it synced the directory can leave a manifest that is visible
 	// but not durable. Everything that is written or removed from here on relies on that manifest.
 	s.files.manifest = *m
-	err = s.files.confirmManifest()
+	err = s.reserves.spendToOpen(s.files.confirmManifest)
 	postponed := errors.Is(err, ErrNoSpace) && !s.opts.Replicated // the next write tries again, as in syncRecovered
 	if err != nil && !postponed {
 		return err
@@ -31,7 +32,7 @@ func (s *Store) recover() error {
 	if err := disk.SyncParents(s.fs, s.path); err != nil { // the name of the directory may not be durable either
 		return err
 	}
-	return s.load()
+	return s.load(ctx)
 }
 
 // confirmManifest makes sure that the manifest is durable. Nothing may be appended before it has
@@ -91,7 +92,7 @@ func fileSize(fs vfs.FS, name string) (int64, error) {
 }
 
 // load opens the files that the manifest names, and fills the keydir and the log index.
-func (s *Store) load() error {
+func (s *Store) load(ctx context.Context) error {
 	m := &s.files.manifest
 	for _, sm := range m.Segments {
 		seg, err := openSegment(s.fs, s.path, sm)
@@ -113,7 +114,7 @@ func (s *Store) load() error {
 		}
 	}
 	s.log.forgotten.Store(m.Forgotten)
-	if err := s.loadStore(); err != nil {
+	if err := s.loadStore(ctx); err != nil {
 		return err
 	}
 	return s.appender.syncRecovered()

@@ -29,7 +29,7 @@ func OpenReadOnly(dir string, options *Options) (s *Store, err error) {
 	}
 	opts.FS = disk.ReadOnly(opts.FS)
 	err = disk.UntilStable(func() error {
-		s, err = openView(dir, opts)
+		s, err = openView(options.anchor(dir), opts)
 		return err
 	})
 	if err != nil {
@@ -62,7 +62,7 @@ func openView(dir string, opts Options) (_ *Store, err error) {
 		s.visible.segments[file.ID] = newSegment(file, m.Segments[i].First, m.Segments[i].Last)
 	}
 	s.log.forgotten.Store(m.Forgotten)
-	if err := s.loadStore(); err != nil {
+	if err := s.loadStore(context.Background()); err != nil {
 		return nil, err
 	}
 	s.visible.publishLocked() // without the lock, because no other goroutine uses the store yet
@@ -76,6 +76,15 @@ func openView(dir string, opts Options) (_ *Store, err error) {
 }
 
 // VerifyReport is the result of Verify.
+// It has these fields:
+//
+//	Damage          []Damage // empty if the store is intact
+//	Segments        int
+//	Bytes           int64    // their size
+//	Frames, Records uint64
+//	Hints           int
+//	MissingHints    int      // an open store makes them again
+//	HasCollections  bool     // some record is a part of a node's collection
 type VerifyReport = repair.VerifyReport
 
 // Verify reads every byte of a store and checks its CRC: the manifest, the segments up to the last
@@ -95,6 +104,17 @@ func Verify(ctx context.Context, dir string, options *Options) (VerifyReport, er
 }
 
 // DumpRecord is one change in a segment, or a damaged place.
+// It has these fields:
+//
+//	File          string
+//	Offset, Bytes int64  // the place in the file
+//	Op            string // put, delete, clear, entry, void or damage
+//	Index, Term   uint64 // of the log entry
+//	Kind          Kind   // if Op is entry
+//	Type          string // of a put that is no string, such as list
+//	Key, Value    []byte
+//	ExpireAt      int64  // ms since 1970
+//	Reason        string // if Op is damage
 type DumpRecord = repair.DumpRecord
 
 // Dump passes every record of a store to fn in the order of the files, including dead records and
@@ -110,6 +130,14 @@ func Dump(ctx context.Context, dir string, options *Options, fn func(*DumpRecord
 }
 
 // SalvageReport says what Salvage saved and what it could not save.
+// It has these fields:
+//
+//	Keys           int       // that were copied
+//	Bytes          int64     // size of these keys and their values
+//	Last, LastTerm uint64    // index and term of the last known entry
+//	Damage         []Damage  // each place that cannot be read
+//	Lost           []LostKey // incomplete if a damaged segment has no hint
+//	Warnings       []string  // what may be wrong in the copy
 type SalvageReport = repair.SalvageReport
 
 // Salvage creates a store in dst from everything that can still be read in the store src. Of each

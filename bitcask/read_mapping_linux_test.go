@@ -39,9 +39,11 @@ func TestLargeValueStopsNobodyElse(t *testing.T) {
 	for _, value := range []string{strings.Repeat("x", 1<<20), "small"} {
 		must(t, db.Put([]byte("key"), []byte(value)))
 		wantValue(t, db, "key", value)
-		maps, err := os.ReadFile("/proc/self/maps")
+		maps, err := os.ReadFile("/proc/self/smaps")
 		must(t, err)
-		if mapped := bytes.Contains(maps, []byte(db.appender.active.Name)); mapped != (len(value) < 100) {
+		_, entry, _ := bytes.Cut(maps, []byte(db.appender.active.Name))
+		_, touched, _ := bytes.Cut(entry, []byte("Rss:"))
+		if mapped := !bytes.HasPrefix(bytes.TrimSpace(touched), []byte("0 kB")); mapped != (len(value) < 100) {
 			t.Errorf("a value of %d bytes was read through a map: %v", len(value), mapped)
 		}
 	}

@@ -77,7 +77,7 @@ func (sc stringScan) readNode(key []byte) ([]byte, error) {
 	if !found {
 		return nil, ErrNotFound
 	}
-	return sc.segments[it.Segment].Value(it.Offset, it.Size, it.ExpireAt, key, nil)
+	return sc.store.visible.cache.Value(sc.segments[it.Segment].Segment, it.Offset, it.Size, it.ExpireAt, key, nil, nil)
 }
 
 // joinPieces is tree.StringValue with the errors of this package.

@@ -20,7 +20,6 @@ type space struct {
 
 	// What fitVolume has last found out.
 	segmentBytes atomic.Int64 // Options.SegmentBytes, or less on a small volume
-	tight        atomic.Bool  // see tightSegments
 }
 
 // occupancy says how many bytes the segments hold.

@@ -2,6 +2,7 @@ package bitcask
 
 import (
 	"cmp"
+	"errors"
 	"path/filepath"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
@@ -63,9 +64,38 @@ func (r *reserves) spendLog(bytes int64, allocate func(bytes int64)) bool {
 	return true
 }
 
+// spendOnMetadata gives up a part of the log's reserve, and leaves that room free. At the limit of a
+// quota, Btrfs refuses even to write into allocated space, or to cut a file within a block, because
+// both need new metadata.
+func (r *reserves) spendOnMetadata() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	left := max(r.logBytes-mib, 0)
+	if r.opts.Replicated {
+		left = max(left, r.logBytes/2) // the rest is for elections
+	}
+	left -= left % probeBytes
+	if err := r.resize(logReserveName, left); err == nil {
+		r.logBytes = left
+	}
+	r.health.full.Store(true)
+}
+
+// spendToOpen runs a step without which a replica cannot open. If the disk is full, it gives up half
+// of the log's reserve, and runs the step again.
+func (r *reserves) spendToOpen(step func() error) error {
+	err := step()
+	if !r.opts.Replicated || !errors.Is(err, ErrNoSpace) {
+		return err
+	}
+	_, bytes, _ := r.measure(logReserveName) // 0 if it is missing
+	_ = r.resize(logReserveName, bytes/2)    // the step finds out
+	return step()
+}
+
 // appendInReserve appends entries that the disk had no room for, at the expense of the log's
-// reserve. If that reserve is too small, it returns the error of the first attempt, which the
-// caller passes. The caller holds appender.mu.
+// reserve, or else of the runway. If these are too small, it returns the error of the first
+// attempt, which the caller passes. The caller holds appender.mu.
 func (s *Store) appendInReserve(entries []Entry, sync bool, full error) error {
 	var bytes int64
 	for i := range entries {
@@ -75,10 +105,16 @@ func (s *Store) appendInReserve(entries []Entry, sync bool, full error) error {
 		return s.appendLocked(entries, sync)
 	}
 	spent := s.appender.spendReserve(bytes)
-	if !spent {
+	if !spent && (!s.opts.Replicated || bytes > s.appender.unused()) {
 		return full
 	}
-	return s.appendLocked(entries, sync)
+	before := s.log.lastLocked()
+	if spent {
+		if err := s.appendLocked(entries, sync); !errors.Is(err, ErrNoSpace) {
+			return err
+		}
+	}
+	return s.appendOnRunway(entries[s.log.lastLocked()-before:], sync, bytes)
 }
 
 // Fullness says which entries a store still has room for.
@@ -99,6 +135,10 @@ const (
 func (s *Store) Fullness() Fullness {
 	if s.health.full.Load() {
 		if err := s.reserves.roomForWrites(); err == nil {
+			if s.reserves.blocked.Load() && s.appender.mu.TryLock() { // the caller must not wait for a sync
+				s.appender.unblock()
+				s.appender.mu.Unlock()
+			}
 			s.reserves.resumeWrites()
 		}
 	}
@@ -111,9 +151,14 @@ func (s *Store) Fullness() Fullness {
 	return Full
 }
 
-// haveRoomForDeletes reports whether more of the log's reserve is left than elections need.
+// haveRoomForDeletes reports whether the log has more room than elections need.
 func (r *reserves) haveRoomForDeletes() bool {
+	return r.logAbove(electionBytes) && !r.runwayShort.Load()
+}
+
+// logAbove reports whether more than so many bytes of the log's reserve are left.
+func (r *reserves) logAbove(bytes int64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.logBytes > electionBytes
+	return r.logBytes > bytes
 }

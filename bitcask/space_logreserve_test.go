@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
@@ -166,4 +167,26 @@ func TestFullDiskMergesWhenDeletesHaveUsedUpTheirRoom(t *testing.T) {
 		t.Errorf("deletes are still refused after %d merges; error %v", s.Stats().Merges, err)
 	}
 	must(t, s.Close())
+}
+
+func TestQuotaThatRefusesAllocatedSpaceStopsNoNode(t *testing.T) {
+	for _, errno := range []error{syscall.EDQUOT, syscall.ENOSPC} {
+		mem := simdisk.NewMem()
+		var limit int64
+		fs, atLimit := breakable(mem, simdisk.Fault{Err: errno}, func(op simdisk.Op) bool {
+			changes := op.Kind == simdisk.OpWrite || op.Kind == simdisk.OpTruncate
+			return changes && strings.HasSuffix(op.Name, ".seg") && mem.Used() >= limit
+		})
+		o := replicatedOptions(fs)
+		o.SegmentBytes = mib
+		s := mustOpen(t, o)
+		commit(t, s, dataEntry(1, 1, 1, "k", "old"))
+		must(t, s.reserves.keep())
+		s.stop() // so that nothing takes the freed room back
+		limit = mem.Used()
+		atLimit.Store(true)
+		commit(t, s, dataEntry(2, 1, 1, "k", "new"))
+		wantValue(t, s, "k", "new")
+		atLimit.Store(false)
+	}
 }

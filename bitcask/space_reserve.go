@@ -35,6 +35,13 @@ type reserves struct {
 	mergeBytes int64       // size of the merge reserve; while merges use it, the size to restore
 	users      int         // number of merges that are using the merge reserve
 	lent       atomic.Bool // the merge reserve is not restored yet; changes only under mu
+	spares     int         // number of spare files (space_inodes.go)
+
+	scarceInodes atomic.Bool // changes only under mu
+
+	// These change only under appender.mu (space_runway.go).
+	blocked     atomic.Bool // the disk has refused the log in spite of its reserve
+	runwayShort atomic.Bool // what is left of the runway is for elections
 }
 
 // find looks at the reserves when the store is opened. If the file of the merge reserve is empty,
@@ -52,6 +59,7 @@ func (r *reserves) find() {
 		r.health.full.Store(true)
 		return
 	}
+	r.keepSparesLocked()
 	_ = r.health.failWrite(r.refillLogLocked()) // if there is no room for it, the disk counts as full
 }
 
@@ -84,7 +92,9 @@ func (r *reserves) keep() error {
 	case r.lent.Load():
 		r.takeBackLocked()
 		return nil
-	case want <= r.mergeBytes && r.mergeBytes <= want+want/4:
+	}
+	defer r.keepSparesLocked()
+	if want <= r.mergeBytes && r.mergeBytes <= want+want/4 {
 		return nil
 	}
 	err = r.resize(reserveName, want)
@@ -104,19 +114,16 @@ func (r *reserves) wanted() (int64, error) { return r.wantedUpTo(math.MaxInt64) 
 
 // wantedUpTo is wanted with a limit on the room for records.
 func (r *reserves) wantedUpTo(limit int64) (int64, error) {
-	var sealed, largest int64
+	var all, largest int64
 	for _, seg := range r.visible.liveSegments() {
 		size := seg.Size.Load()
-		switch {
-		case !seg.active.Load():
-			sealed += size
-		case r.space.tight.Load(): // it may fill the volume, so count it as after its next step
-			size = max(size, min(size+r.space.stepBytes(), r.space.segmentBytes.Load()))
-			sealed += size
+		all += size
+		if seg.active.Load() { // on a full disk it fills its allocated space, and is merged too
+			size = max(size, min(size+r.space.stepBytes(size), r.space.segmentBytes.Load()))
 		}
-		largest = max(largest, size) // on a full disk the active segment is sealed and merged too
+		largest = max(largest, size)
 	}
-	if sealed == 0 || r.opts.Merge.ReserveBytes < 0 {
+	if r.opts.Merge.ReserveBytes < 0 {
 		return 0, nil
 	}
 	manifest, err := fileSize(r.fs, filepath.Join(r.path, disk.ManifestName))
@@ -125,7 +132,7 @@ func (r *reserves) wantedUpTo(limit int64) (int64, error) {
 	}
 	slack := r.space.slack()
 	manifest += slack - manifest%slack // rounded up, so that the reserve need not grow with each new segment
-	return min(sealed, 2*largest, r.opts.Merge.ReserveBytes, limit) + manifest + slack, nil
+	return min(max(all, largest), 2*largest, r.opts.Merge.ReserveBytes, limit) + manifest + slack, nil
 }
 
 // resize sets the size of a reserve file. The file need not be durable: if it is missing after a
@@ -164,7 +171,8 @@ func (r *reserves) lend() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.users++
-	r.lent.Store(true) // first, so that no write takes the room
+	r.lent.Store(true)       // first, so that no write takes the room
+	_ = r.setSparesLocked(0) // only creating can fail
 	if err := r.resize(reserveName, 0); err != nil {
 		r.logger.Warn("cannot free the reserve: merging with the room that is left; the disk is full, and the file RESERVE keeps its space", "dir", r.path, "error", err)
 	}
@@ -191,6 +199,7 @@ func (r *reserves) takeBackLocked() bool {
 		return false
 	}
 	r.mergeBytes = bytes
+	r.keepSparesLocked()
 	r.lent.Store(false)
 	return true
 }
@@ -239,7 +248,7 @@ func (r *reserves) resumeWrites() {
 	if r.lent.Load() {
 		return
 	}
-	if err := r.refillLogLocked(); disk.IsNoSpace(err) {
+	if err := r.refillLogLocked(); disk.IsNoSpace(err) || r.blocked.Load() {
 		return
 	}
 	wasFull := r.health.full.Swap(false)

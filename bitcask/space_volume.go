@@ -7,16 +7,16 @@ import (
 
 // An embedded store that has filled its volume must be able to free itself. That takes room for the
 // deletes (space_logreserve.go), and for the merge of one segment (space_reserve.go). So segments
-// are small compared with the room that the store can get, and on a volume that is nearly full,
-// puts go on only when both reserves are there. A node fits its sizes to its volume itself, and its
-// leader decides which writes there is room for.
+// are small compared with the room that the store can get, and puts go on only when both reserves
+// are there. A node fits its sizes to its volume itself, and its leader decides which writes there
+// is room for.
 
 const (
 	// segmentsOfRoom: a segment takes at most this share of the store's size and the free space
 	// together. The reserves then take about a seventh.
 	segmentsOfRoom = 16
-	// A volume is tight if it has room for fewer than this many segments of Options.SegmentBytes.
-	tightSegments = 4
+	// leastStepBytes is the first step of a segment.
+	leastStepBytes = 64 << 10
 	// leastFittedBytes is the size of segments on the smallest volumes: four pages.
 	leastFittedBytes = 16 << 10
 )
@@ -34,11 +34,17 @@ func (sp *space) fitVolume(reservedBytes int64) {
 		limit = min(limit, max(room/segmentsOfRoom, leastFittedBytes))
 	}
 	sp.segmentBytes.Store(limit)
-	sp.tight.Store(known && free < tightSegments*sp.opts.SegmentBytes)
 }
 
-// stepBytes is by how much the active segment grows at a time.
-func (sp *space) stepBytes() int64 { return min(preallocateBytes, sp.segmentBytes.Load()) }
+// stepBytes is by how much an active segment of a size grows next. The merge reserve must match it,
+// so an embedded store, which may stay tiny, begins with small steps.
+func (sp *space) stepBytes(size int64) int64 {
+	step := min(preallocateBytes, sp.segmentBytes.Load())
+	if sp.opts.Replicated {
+		return step
+	}
+	return min(step, max(size, leastStepBytes))
+}
 
 // slack is reserveSlack, or less on a volume of under a MiB.
 func (sp *space) slack() int64 {
@@ -54,7 +60,7 @@ func (r *reserves) growAhead() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.space.fitVolume(r.mergeBytes)
-	if !r.space.tight.Load() || r.lent.Load() {
+	if r.lent.Load() {
 		return nil
 	}
 	// An older segment may be too large for the volume. It must not keep the puts out.
@@ -63,6 +69,7 @@ func (r *reserves) growAhead() error {
 		err = r.resize(reserveName, want)
 		if err == nil {
 			r.mergeBytes = want
+			r.keepSparesLocked()
 		}
 	}
 	if err == nil {

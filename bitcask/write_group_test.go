@@ -96,7 +96,7 @@ func TestValueThatFindsNoRoomFailsAlone(t *testing.T) {
 		rng, mem := seeded(t), simdisk.NewMem()
 		fs, _ := slowSyncs(mem)
 		s, medium := mustOpen(t, tinyOptions(fs)), strings.Repeat("m", 1200)
-		errs := putAsGroup(t, s, func() { mem.SetLimit(64 << 10) }, medium, medium, strings.Repeat("L", 100<<10), "small")
+		errs := putAsGroup(t, s, func() { mem.SetLimit(mem.Used() + 64<<10) }, medium, medium, strings.Repeat("L", 100<<10), "small")
 		if !errors.Is(errs[2], ErrNoSpace) || errors.Join(errs[0], errs[1], errs[3]) != nil {
 			t.Fatalf("only the third put should fail: %v", errs)
 		}

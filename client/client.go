@@ -6,6 +6,8 @@
 //	err = c.Set(ctx, "greeting", []byte("hello"), client.WithTTL(time.Hour))
 //	value, err := c.Get(ctx, "greeting")
 //
+// Importing the package registers nothing globally, and links no other module.
+//
 // # What is tried again, and what is not
 //
 // A read is tried again, on any node, until a node answers or the call's time is over.

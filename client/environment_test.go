@@ -14,6 +14,7 @@ import (
 func TestProgramsNeedNoSettingsOfTheirOwn(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("HOME", dir)
+	t.Setenv("USERPROFILE", dir) // on Windows
 	for _, name := range []string{"ADDR", "USER", "PASSWORD", "PASSWORD_FILE", "TLS", "TLS_CA", "TLS_CERT", "TLS_KEY", "CLIENT_FILE"} {
 		if value, given := os.LookupEnv("RAFTCASK_" + name); given {
 			t.Setenv("RAFTCASK_"+name, value) // so that the variable is restored after the test

@@ -26,3 +26,5 @@ func hangUpCheck(conn any) func() bool {
 		return raw.Control(peek) != nil || pending
 	}
 }
+
+const errReset = syscall.ECONNRESET

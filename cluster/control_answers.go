@@ -63,6 +63,7 @@ func (req stateRequest) answer(ctx context.Context, n *Node, _ string, a *stateA
 			a.Impaired = cmp.Or(a.Impaired, s.transport.OutOfTouch(s.raft.State(), n.group.Slack()))
 		}
 		a.Clocks = n.group.clock.Read()
+		a.Sorting = !n.group.store.InOrder()
 		id := n.identity.Get()
 		a.Level, a.Promised = n.group.Level(), id.Format
 		if a.Level < n.levels.supported() {
@@ -116,7 +117,7 @@ func (req readIndexRequest) answer(ctx context.Context, n *Node, from string, a 
 
 func (req holdsRequest) answer(_ context.Context, n *Node, _ string, a *holdsAnswer) error {
 	return n.answerLocally(&a.answerHead, func() error {
-		a.Term = n.group.term()
+		a.Term, a.Sorting = n.group.term(), !n.group.store.InOrder()
 		if !n.group.hasEntry(req.Index, req.Term) {
 			a.refuse("it has no entry %d of term %d", req.Index, req.Term)
 		}
@@ -124,9 +125,14 @@ func (req holdsRequest) answer(_ context.Context, n *Node, _ string, a *holdsAns
 	})
 }
 
-func (req exceedsRequest) answer(_ context.Context, n *Node, _ string, a *answerHead) error {
-	return n.answerLocally(a, func() error {
-		a.OK = n.group.exceeds(req.Index, req.Term)
+func (req exceedsRequest) answer(_ context.Context, n *Node, _ string, a *exceedsAnswer) error {
+	return n.answerLocally(&a.answerHead, func() error {
+		a.OK, a.Voters = n.group.exceeds(req.Index, req.Term), map[string]string{}
+		for _, id := range (replicas{n.group}).OtherVoters() {
+			if addr := n.addrs.Get(id).PeerAddr; addr != "" {
+				a.Voters[id] = addr
+			}
+		}
 		return nil
 	})
 }

@@ -52,6 +52,7 @@ type (
 		LevelWaits string           `json:"level_waits,omitempty"` // as in Status
 		Promised   int              `json:"promised,omitempty"`    // identity.Format
 		Upgrade    *wayback.Upgrade `json:"upgrade,omitempty"`
+		Sorting    bool             `json:"sorting,omitempty"` // see leader_sorted.go
 	}
 
 	// statusRequest asks a node for all that an operator sees of it.
@@ -119,7 +120,8 @@ type (
 	}
 	holdsAnswer struct {
 		answerHead
-		Term uint64 `json:"term,omitempty"` // the node's current term
+		Term    uint64 `json:"term,omitempty"`    // the node's current term
+		Sorting bool   `json:"sorting,omitempty"` // see leader_sorted.go
 	}
 
 	// exceedsRequest asks whether a node could lead, and has a later log than one that ends with
@@ -127,6 +129,10 @@ type (
 	exceedsRequest struct {
 		Index uint64 `json:"index,omitempty"`
 		Term  uint64 `json:"term,omitempty"`
+	}
+	exceedsAnswer struct {
+		answerHead
+		Voters map[string]string `json:"voters,omitempty"` // the others' peer addresses by id; 0.8 tells none
 	}
 
 	// leaderLostRequest asks a voter whether it has lost the leader too. Index and Term are those

@@ -8,6 +8,9 @@
 //	err = g.ConfirmLeader(ctx)                       // then read g.ReadTx(), and check the term again
 //	err = node.Close(ctx)                            // hands leadership over first
 //
+// This package is a part of the server, and is not meant for applications. They use the packages
+// client, bitcask and node.
+//
 // # Writes
 //
 // The leader evaluates operations one after another and replicates their effects (package propose).

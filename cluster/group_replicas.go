@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"fmt"
 	"slices"
 
@@ -68,7 +67,7 @@ func (r replicas) CheckRequest(command any) error {
 	return nil
 }
 
-// KnownVoter returns the id that raft gets to see in place of the candidate's. raft v1.8.0 refuses
+// KnownVoter returns the id that raft gets to see in place of the candidate's. raft v1.7.3 refuses
 // candidates that are not voters in its own configuration. But that configuration may be out of
 // date, and the candidate may be the only node that has everything. By Raft's rules, only the term
 // and the log decide about a vote. So if raft does not know the candidate as a voter, it gets the
@@ -150,20 +149,9 @@ func (r replicas) othersHaveMore(lastIndex, lastTerm uint64) bool {
 	if g.counters.Elected.Load() > 0 || s.caughtUp() {
 		return false
 	}
-	others, _ := s.voters()
-	for _, m := range g.addrs.Alive() { // an old copy does not know who votes now
-		if !slices.Contains(others, m.ID) {
-			others = append(others, m.ID)
-		}
-	}
-	ctx, cancel := context.WithTimeout(s.ctx, g.cfg.Timing.Heartbeat/4+g.pace.farthest())
-	defer cancel()
 	more := false
-	for a := range askAll(ctx, g.send, others, exceedsRequest{Index: lastIndex, Term: lastTerm}) {
-		if a.err != nil || !a.answer.OK || a.answer.ClusterID != g.clusterID() {
-			continue
-		}
-		if s.waitsFor(a.id, datadir.Mark{Term: lastTerm, Index: lastIndex}) {
+	for _, id := range s.laterLogs(exceedsRequest{Index: lastIndex, Term: lastTerm}) {
+		if s.waitsFor(id, datadir.Mark{Term: lastTerm, Index: lastIndex}) {
 			more = true
 		}
 	}

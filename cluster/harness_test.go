@@ -79,6 +79,9 @@ func newTestCluster(t testing.TB, change func(cfg *Config)) *testCluster {
 			t.Fatal("a test with a cluster begins with clustertest.RanInVirtualTime")
 		}
 	}
+	if clustertest.Host(t).Network == nil && runtime.GOOS != "linux" { // macOS has no other address on loopback
+		c.host = "127.0.0.1"
+	}
 	t.Cleanup(func() {
 		for _, n := range c.running() {
 			c.kill(n)

@@ -3,6 +3,8 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -84,6 +86,54 @@ func (g *Group) logEnd() (index, term uint64) {
 // callAwaited is how long a voter with a later log has to call this node. A server asks for the
 // ClusterStatus once a second, which calls all nodes, and notices those that do not answer.
 const callAwaited = 5 * time.Second
+
+// laterLogs returns the voters that say yes to req. An old copy does not know who votes now, so it
+// asks all nodes that gossip knows too. Gossip may be late. So if the answers name further voters,
+// or other addresses of silent ones, it asks those in a second round.
+func (s *raftInstance) laterLogs(req exceedsRequest) (later []string) {
+	g := s.group
+	known, _ := s.voters()
+	for _, m := range g.addrs.Alive() {
+		known = append(known, m.ID)
+	}
+	var next []string // as id@address
+	tried, answered := map[string]bool{}, map[string]bool{g.nodeID: true}
+	add := func(id, addr string) {
+		if to := id + "@" + addr; addr != "" && !tried[to] {
+			next, tried[to] = append(next, to), true
+		}
+	}
+	for _, id := range known {
+		add(id, g.addrs.Get(id).PeerAddr)
+	}
+	for _, second := range []bool{false, true} {
+		round := slices.DeleteFunc(next, func(to string) bool {
+			id, _, _ := strings.Cut(to, "@")
+			return answered[id]
+		})
+		next = nil
+		ctx, cancel := context.WithTimeout(s.ctx, g.cfg.Timing.Heartbeat/4+g.pace.farthest())
+		for r := range askAll(ctx, g.sendToAddr, round, req) {
+			if r.err != nil || r.answer.ClusterID != g.clusterID() {
+				continue
+			}
+			id, addr, _ := strings.Cut(r.id, "@")
+			answered[id] = true
+			if r.answer.OK {
+				later = append(later, id)
+			}
+			if r.answer.OK && second { // at its old address it would seem down, and callAwaited would never pass
+				g.addrs.Reached(id, addr)
+			}
+			for id, addr := range r.answer.Voters {
+				add(id, addr)
+			}
+		}
+		cancel()
+		slices.Sort(next) // so that a simulation can be repeated
+	}
+	return later
+}
 
 // waitsFor reports whether a voter with a later log still counts against a candidate. It always
 // does if it has applied an entry that the candidate lacks: only a rollback lets that candidate

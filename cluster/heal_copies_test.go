@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
+	"github.com/raftcask/raftcask/cluster/internal/gossip"
 	"github.com/raftcask/raftcask/fsm"
 )
 
@@ -351,9 +352,12 @@ func TestOldCopyAsksTheVotersOfToday(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
-	if clustertest.RanInVirtualTime(t, TestOldCopyAsksTheVotersOfToday) {
-		return
-	}
+	clustertest.Run(t, "through a seed", func(t *testing.T) { runOldCopyAmongNewVoters(t, true) })
+	clustertest.Run(t, "gossip has told only of the candidate", func(t *testing.T) { runOldCopyAmongNewVoters(t, false) })
+}
+
+func runOldCopyAmongNewVoters(t *testing.T, gossips bool) {
+	t.Helper()
 	slow := ""
 	c := newTestCluster(t, func(cfg *Config) {
 		if cfg.NodeID == slow { // the other one asks for votes first
@@ -388,11 +392,31 @@ func TestOldCopyAsksTheVotersOfToday(t *testing.T) {
 	goBack()
 	slow = whole.id
 	whole = c.mustStart(whole.id, whole.peerAddr, 0, late.GossipAddr())
-	c.mustStart(restored.id, restored.peerAddr, 0, late.GossipAddr())
+	if gossips {
+		c.mustStart(restored.id, restored.peerAddr, 0, late.GossipAddr())
+	} else {
+		c.mustStart(restored.id, restored.peerAddr, 0).addrs.See(gossip.Member{ID: late.ID(), PeerAddr: late.peerAddr}, true)
+	}
 	c.isolate(late, false)
 	leader := c.leader()
 	if got, _ := leader.local("k"); got != "1" {
 		t.Fatalf("%s leads, and lacks an acknowledged write, which %s has", leader.id, whole.id)
+	}
+}
+
+func TestOldCopyFindsAVoterThatHasMoved(t *testing.T) {
+	if clustertest.RanInVirtualTime(t, TestOldCopyFindsAVoterThatHasMoved) {
+		return
+	}
+	c := newTestCluster(t, nil)
+	c.three()
+	c.spread("k")
+	followers := c.others(c.leader())
+	old, moved := followers[0], followers[1]
+	old.addrs.Move(gossip.Member{ID: moved.ID(), PeerAddr: c.host + ":1"})
+	later := old.group.instance().laterLogs(exceedsRequest{})
+	if addr := old.addrs.Get(moved.ID()).PeerAddr; len(later) != 2 || addr != moved.peerAddr {
+		t.Errorf("it has heard from %q, and looks for %s at %s instead of %s", later, moved.id, addr, moved.peerAddr)
 	}
 }
 

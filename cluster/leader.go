@@ -194,17 +194,29 @@ func (s *raftInstance) transfer(ctx context.Context, id string) error {
 // transferLook is the time between two checks during a transfer.
 const transferLook = 10 * time.Millisecond
 
-// successor returns the first of the candidates that has the whole log.
+// successor returns the first of the candidates that has the whole log. It takes one that is still
+// sorting its keys only if no other catches up before ctx ends.
 func (s *raftInstance) successor(ctx context.Context, candidates []string) (string, error) {
+	sorting := ""
 	for pause := time.Millisecond; ; pause = min(2*pause, transferLook) {
 		index, term := s.group.logEnd()
+		others := len(candidates)
 		for r := range askAll(ctx, s.group.send, candidates, holdsRequest{Index: index, Term: term}) {
-			if r.err == nil && r.answer.OK {
+			if r.err != nil || !r.answer.OK {
+				continue
+			}
+			if !r.answer.Sorting {
 				return r.id, nil
 			}
+			sorting = r.id
+			others--
 		}
-		if len(candidates) == 0 || !wait.For(ctx, pause) {
-			return "", fmt.Errorf("%w: no other voter has the whole log", ErrNotApplied)
+		if others == 0 || !wait.For(ctx, pause) {
+			break
 		}
 	}
+	if sorting == "" {
+		return "", fmt.Errorf("%w: no other voter has the whole log", ErrNotApplied)
+	}
+	return sorting, nil
 }

@@ -12,6 +12,9 @@ import (
 // to a faster node, or the move of a vote. The leader's own view is not enough for that, because a
 // link between two other nodes may be down. So each such move first asks the node that gains.
 // Package tenure has the same condition for the heir of a slow leader.
+//
+// This package is a part of the server, and is not meant for applications. They use the packages
+// client, bitcask and node.
 
 // reaches is what some nodes have said about the voters that they can call.
 type reaches map[string]reply[reachAnswer]

@@ -237,7 +237,11 @@ func (m *membership) transferTo(ctx context.Context, s *raftInstance, id string)
 		return AdminResult{Done: true, Message: datadir.NameOf(id) + " leads already"}, nil
 	}
 	if id == "" {
+		others, _ := s.voters()
+		s.awaitSorted(ctx, others)
 		id = s.preferredHeir(ctx)
+	} else {
+		s.awaitSorted(ctx, []string{id})
 	}
 	c := s.examine(ctx)
 	var err error
@@ -248,6 +252,9 @@ func (m *membership) transferTo(ctx context.Context, s *raftInstance, id string)
 	}
 	if err != nil {
 		return AdminResult{}, err
+	}
+	if c.answers[id].Sorting {
+		return AdminResult{}, fmt.Errorf("%w: %s is still sorting its keys; wait until it is ready, or choose another node", ErrNotApplied, datadir.NameOf(id))
 	}
 	if err := m.handTo(ctx, s, id); err != nil {
 		return AdminResult{}, err

@@ -387,7 +387,7 @@ func (n *Node) mayBeMissed() bool {
 	if host, _, _ := net.SplitHostPort(n.cfg.PeerAddr); host == "localhost" || net.ParseIP(host).IsLoopback() {
 		return false
 	}
-	return time.Since(n.opened) < listenTime || peers.Sought(soughtTime)
+	return time.Since(n.opened) < listenTime || peers.Sought(soughtTime) || n.gossip.Seeker() != ""
 }
 
 // sayOutgrown logs, once, that the cluster has more nodes than this node expected when it was

@@ -81,7 +81,7 @@ func (n *Node) proposeOnRequest(ctx context.Context, nodes int) error {
 // whyNotFresh returns why this node would not agree to the set of an Init, or "".
 func (n *Node) whyNotFresh() string {
 	id, silent, met := n.identity.Get(), n.gossip.Silent(n.cfg.Join), n.addrs.InCluster()
-	switch {
+	switch seeker := n.gossip.Seeker(); {
 	case id.ClusterID != "":
 		return "belongs to cluster " + id.ClusterID
 	case id.Prepared != nil:
@@ -91,6 +91,8 @@ func (n *Node) whyNotFresh() string {
 	case len(met) > 0:
 		return fmt.Sprintf("has met %s of cluster %s; start that node, or, if the cluster is gone for good, start %s with an empty directory",
 			datadir.NameOf(met[0].ID), met[0].ClusterID, id.Name)
+	case seeker != "":
+		return fmt.Sprintf("is probed by %s, whose cluster has a member at this address", datadir.NameOf(seeker))
 	case len(silent) > 0:
 		return fmt.Sprintf("gets no answer from %s, where a cluster may exist; start all nodes of --join", strings.Join(silent, ", "))
 	}

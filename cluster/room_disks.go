@@ -50,12 +50,18 @@ func (s awakeStore) Fullness() bitcask.Fullness {
 // leader's own disk is full and a majority has room, another node takes over.
 func (s *raftInstance) watchDisks() {
 	d, g := &s.disks, s.group
+	s.worker.Go(s.advanceFullLog)
+	var askedIn uint64 // the term of the answers
 	for pause := diskCheck; wait.For(s.ctx, pause); {
 		pause = diskCheck
-		if _, ok := s.leading(); !ok {
+		term, leads := s.leading()
+		if !leads || term != askedIn { // a disk may have become full while another node led
+			askedIn = term
 			d.mu.Lock()
 			d.last = map[string]reply[stateAnswer]{}
 			d.mu.Unlock()
+		}
+		if !leads {
 			s.fullness.Store(int32(bitcask.HasRoom))
 			continue
 		}
@@ -64,14 +70,42 @@ func (s *raftInstance) watchDisks() {
 		d.mu.Lock()
 		fullest, successor := s.compareDisks(others)
 		d.mu.Unlock()
-		if fullest != bitcask.HasRoom {
+		full := g.store.Fullness() != bitcask.HasRoom
+		if full || fullest != bitcask.HasRoom {
 			pause /= 10
 		}
-		full := g.store.Fullness() != bitcask.HasRoom
 		if full && s.fullness.Load() == int32(bitcask.HasRoom) && successor != "" {
 			if err := g.Transfer(s.ctx, successor); err != nil {
 				g.log.Debug("the disk is full, and nobody else leads yet", "error", err)
 			}
+		}
+	}
+}
+
+// advanceEntries is how many empty entries take the log past its last write. On a full disk each of
+// them causes a snapshot, which drops at least half of the log.
+const advanceEntries = 20
+
+// advanceFullLog proposes empty entries while the disks are full, and the garbage is in a segment
+// that the log still needs. A log keeps its last entry, so without further ones a store of a single
+// segment could never merge.
+func (s *raftInstance) advanceFullLog() {
+	g := s.group
+	var own uint64 // the applied index after the last empty entry
+	left := 0
+	for wait.Tick(s.ctx, snapshotCheck) {
+		term, leads := s.leading()
+		if !leads || s.fullness.Load() == int32(bitcask.HasRoom) && g.store.Fullness() == bitcask.HasRoom {
+			left = 0
+			continue
+		}
+		if g.AppliedIndex() != own && g.store.LogHoldsRoom() {
+			left = advanceEntries
+		}
+		if left > 0 {
+			left--
+			_ = s.first(s.ctx, term) // after an error, the next leader goes on
+			own = g.AppliedIndex()
 		}
 	}
 }

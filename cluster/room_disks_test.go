@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -272,4 +274,53 @@ func TestWritesResumeWithoutTheFullNode(t *testing.T) {
 	c.fill(others[1].id)
 	leader.must(t, AdminRequest{Op: AdminRemove, Node: others[1].id})
 	clustertest.Until(t, time.Minute, func() error { return tryPut(leader, "after", "1") })
+}
+
+// Giving up a reserve gains nothing here, as under an overdrawn quota.
+func TestLeaderStaysOnDisksThatGiveNoRoomBack(t *testing.T) {
+	for name, refused := range map[string]simdisk.OpKind{"space": simdisk.OpPreallocate, "files": simdisk.OpCreate} {
+		clustertest.Run(t, name, func(t *testing.T) {
+			var broken atomic.Bool
+			disks := map[string]*simdisk.Mem{"n1": simdisk.NewMem(), "n2": simdisk.NewMem(), "n3": simdisk.NewMem()}
+			c := &smallDisks{acked: map[string]string{}}
+			c.testCluster = newTestCluster(t, func(cfg *Config) {
+				cfg.Engine.SegmentBytes = 2 << 20
+				cfg.Engine.FS = simdisk.NewFaulty(disks[datadir.NameOf(cfg.NodeID)], func(op simdisk.Op) *simdisk.Fault {
+					if broken.Load() && op.Kind == refused && !strings.Contains(op.Name, "RESERVE-LOG") {
+						return &simdisk.Fault{Err: syscall.EDQUOT}
+					}
+					return nil
+				})
+			})
+			c.three()
+			broken.Store(true)
+			for i := 0; tryPut(c.leader(), strconv.Itoa(i), largeValue) == nil; i++ {
+				c.acked[strconv.Itoa(i)] = largeValue
+			}
+			time.Sleep(3 * time.Second)
+			leader := c.leader()
+			term := leader.group.LeaderTerm()
+			for i := range 10 {
+				if err := tryPut(leader, "refused", largeValue); !errors.Is(err, bitcask.ErrNoSpace) {
+					t.Fatalf("write %d: %v", i, err)
+				}
+				key := strconv.Itoa(i)
+				if errs := leader.group.Propose(t.Context(), 1, 10, func(tx *Tx, _ int) { _ = tx.Delete([]byte(key)) }); errs != nil {
+					t.Fatalf("deletion %d: %v", i, errs)
+				}
+				c.acked[key] = ""
+				c.mustRead(leader)
+				time.Sleep(time.Second)
+			}
+			if now := leader.group.LeaderTerm(); now != term {
+				t.Errorf("the term has gone from %d to %d", term, now)
+			}
+			c.kill(leader)
+			c.mustStart(leader.id, leader.peerAddr, 3, c.leader().GossipAddr())
+			c.kill(c.leader())
+			c.mustRead(c.leader())
+			broken.Store(false)
+			clustertest.Until(t, time.Minute, func() error { return tryPut(c.leader(), "after", largeValue) })
+		})
+	}
 }

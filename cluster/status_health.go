@@ -311,7 +311,7 @@ func (c *census) successor(lag uint64) (string, error) {
 		if c.checkSuccessor(id, lag, c.applied) != nil {
 			continue
 		}
-		if best == "" || c.answers[id].LastIndex > c.answers[best].LastIndex {
+		if a, b := c.answers[id], c.answers[best]; best == "" || b.Sorting || !a.Sorting && a.LastIndex > b.LastIndex {
 			best = id
 		}
 	}

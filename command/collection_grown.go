@@ -7,6 +7,7 @@ package command
 import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/tree"
+	"github.com/raftcask/raftcask/internal/sys/threshold"
 )
 
 const (
@@ -47,7 +48,7 @@ func (c *collection) noteAdded() {
 	if g.staysInPlace {
 		return
 	}
-	if g.bytes += c.Growth(); g.bytes >= moveAfterBytes {
+	if g.bytes += c.Growth(); g.bytes >= threshold.Bytes(moveAfterBytes) {
 		if g.staysInPlace = true; g.bytes/max(c.Len()-g.from, 1) <= mostMovedBytes/max(c.Len(), 1) {
 			b.grown.due = append(b.grown.due, c)
 		}

@@ -208,7 +208,7 @@ func parsePicks(args [][]byte, word string) (count int64, with bool) {
 // that for its compact encodings, and some programs forget the cursor because of it.
 const smallScan = 128
 
-var scanDiffers = differs("The order means nothing, the pattern may have 4 KiB, and a reply ends early at 16 MiB.")
+var scanDiffers = differs("The order is unspecified, the pattern is limited to 4 KiB, and a reply ends early at 16 MiB.")
 
 // memberScan is one call of HSCAN, SSCAN or ZSCAN.
 type memberScan struct {

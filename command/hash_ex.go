@@ -103,6 +103,7 @@ func runHSetEx(tx Tx, args [][]byte) Reply {
 	if !o.onKey.allows(h.Len() > 0) {
 		return Int(0)
 	}
+	h.Gather(given, 2)
 	for i := 0; i < len(given) && o.onFields != always; i += 2 {
 		if !o.onFields.allows(h.Has(given[i])) {
 			return Int(0)
@@ -172,6 +173,7 @@ func runHGetDel(tx Tx, args [][]byte) Reply {
 // the hash if change has returned an event.
 func (h *hash) getAndChange(names [][]byte, change func(name []byte) (event string)) Reply {
 	found, event := newValues(h.c.tx), ""
+	h.Gather(names, 1)
 	for _, name := range names {
 		value, exists := h.Get(name)
 		found.add(bulkOrNil(value, exists))

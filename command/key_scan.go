@@ -10,11 +10,12 @@ import (
 	"strconv"
 
 	"github.com/raftcask/raftcask/command/glob"
+	"github.com/raftcask/raftcask/internal/sys/threshold"
 )
 
 var scanRows = []*Spec{
-	row("scan", -2, ReadAll, read, noKeys, "generic", "2.8.0", "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Go through the keys, some at a time.", runScan, differs("The pattern may have 4 KiB, and a reply ends early at 16 MiB of keys.")),
-	row("keys", 2, ReadAll, read, noKeys, "generic", "1.0.0", "pattern", "List the keys that match a pattern.", runKeys, in("dangerous"), differs("Outside MULTI it may see only a part of a concurrent write; the keys may have 64 MiB together, and the pattern 4 KiB.")),
+	row("scan", -2, ReadAll, read, noKeys, "generic", "2.8.0", "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Iterate over the keys, some at a time.", runScan, differs("The pattern is limited to 4 KiB, and a reply ends early at 16 MiB of keys.")),
+	row("keys", 2, ReadAll, read, noKeys, "generic", "1.0.0", "pattern", "List the keys that match a pattern.", runKeys, in("dangerous"), differs("Outside MULTI it may see only a part of a concurrent write. The keys must fit the limit for a reply, and the pattern is limited to 4 KiB.")),
 	row("randomkey", 1, ReadAll, read, noKeys, "generic", "1.0.0", "", "Return a random key.", runRandomKey),
 	row("dbsize", 1, ReadAll, readFast, noKeys, "server", "1.0.0", "", "Count the keys.", runDBSize),
 }
@@ -75,7 +76,7 @@ func runScan(tx Tx, args [][]byte) Reply {
 	}
 	o := parseScanOptions(args)
 	w := walk{tx: tx, cursor: cursor, pattern: o.pattern, kind: o.kind, step: firstStep}
-	most := max(o.count, scanPrefixKeys)
+	most := max(o.count, threshold.Count(scanPrefixKeys))
 	inOrder := cursor == 0 && (len(o.prefix) > 0 || fewAmongMany(tx, most)) && w.withPrefix(o.prefix, most, maxScanBytes)
 	for left := o.count; !inOrder && left > 0 && len(w.found.packed) < maxScanBytes && w.foreign < maxScanForeign; {
 		left -= w.next(left)
@@ -105,7 +106,7 @@ func runKeys(tx Tx, args [][]byte) Reply {
 // faster than looking at all records.
 func fewAmongMany(tx Tx, most int) bool {
 	all := tx.Len()
-	if all <= keysStep {
+	if all <= threshold.Count(keysStep) {
 		return false
 	}
 	own := visibleLen(tx)
@@ -170,7 +171,7 @@ func (w *walk) withPrefix(prefix []byte, maxKeys, maxBytes int) (done bool) {
 		seen := 0
 		w.page.n, w.page.packed = 0, w.page.packed[:0]
 		_, _, err := walkVisible(w.tx, prefix, from, func(key []byte, m Meta) Step {
-			if more = seen == keysStep || len(w.page.packed) > keysStepBytes; more {
+			if more = seen == threshold.Count(keysStep) || len(w.page.packed) > keysStepBytes; more {
 				from = bytes.Clone(key)
 			} else if seen++; w.wants(m) {
 				w.page.Add(key)
@@ -246,8 +247,8 @@ const (
 // may return any key, but some are more likely than others.
 func runRandomKey(tx Tx, _ [][]byte) Reply {
 	var sample [][]byte
-	if fewAmongMany(tx, keysStep) {
-		if keys, _, err := keysWithPrefix(tx, nil, keysStep); err == nil {
+	if fewAmongMany(tx, threshold.Count(keysStep)) {
+		if keys, _, err := keysWithPrefix(tx, nil, threshold.Count(keysStep)); err == nil {
 			return randomOf(keys)
 		}
 	}

@@ -30,7 +30,7 @@ func TestCommandBeyondALimitHasNoEffect(t *testing.T) {
 		want           string
 	}{
 		{[]any{"LCS", "a", "a", "LEN"}, []any{"LCS", "a", "b", "LEN"}, "Insufficient memory"},
-		{nil, append([]any{"BITOP", "OR", "result"}, repeat(9, "large")...), "longer than 67108864 bytes together"},
+		{nil, append([]any{"BITOP", "OR", "result"}, repeat(17, "large")...), "longer than 134217728 bytes together"},
 		{nil, append([]any{"SORT", "list", "ALPHA"}, repeat(9, "GET", "*")...), "longer than 67108864 bytes"},
 		{nil, append([]any{"SUNIONSTORE", "result"}, repeat(1<<16+1, "set")...), "examine more than 67108864 members"},
 		{nil, []any{"SRANDMEMBER", "set", -1<<20 - 1}, "at most 1048576 members"},

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/internal/sys/buffer"
+	"github.com/raftcask/raftcask/internal/sys/threshold"
 )
 
 // Kind is the type of a Reply.
@@ -37,8 +38,14 @@ const (
 // Reply is the answer of a command. transport/resp renders it in RESP2 or RESP3. The constructors
 // keep references to the bytes that they get.
 type Reply struct {
-	kind  Kind
-	form  form    // see reply_forms.go
+	kind Kind
+	form form // see reply_forms.go
+
+	// Only an error has the next three; see reply_cause.go.
+	mark
+	outcome     Outcome
+	beyondLimit bool // the same command would be refused again
+
 	num   int64   // Int; bits of a Double; 1 for true; the number of Strings
 	text  string  // Simple, Error, Verbatim
 	data  []byte  // Bulk; packed Strings: a uvarint length and the bytes of each
@@ -52,7 +59,7 @@ func OK() Reply { return Simple("OK") }
 func Simple(s string) Reply { return Reply{kind: KindSimple, text: s} }
 
 // Err is an error of one line; its first word is the code that clients branch on.
-func Err(s string) Reply { return Reply{kind: KindError, text: s} }
+func Err(s string) Reply { return decodeError(s) }
 
 // Int is an integer.
 func Int(n int64) Reply { return Reply{kind: KindInt, num: n} }
@@ -153,7 +160,7 @@ type Strings struct {
 
 // Add appends a copy of b.
 func (s *Strings) Add(b []byte) {
-	if s.n++; len(s.packed) > largeStrings {
+	if s.n++; len(s.packed) > threshold.Bytes(largeStrings) {
 		s.packed = buffer.Grow(s.packed, binary.MaxVarintLen32+len(b))
 	}
 	s.packed = binary.AppendUvarint(s.packed, uint64(len(b)))

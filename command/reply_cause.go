@@ -1,10 +1,10 @@
 package command
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/raftcask/raftcask/internal/data/mvcc"
+	"github.com/raftcask/raftcask/internal/data/refusal"
 )
 
 // Cause says why a command has failed, as far as a front end answers differently because of it.
@@ -29,54 +29,52 @@ const (
 	CauseNoMemory                 // the keys fill the memory
 )
 
-// slowReasons begin the refusals with CauseSlow: by the proposer, by the executor, and by raft.
-var slowReasons = []string{
-	"the operation was queued until its time was over", "the deadline passed ", "the command waited too long", "timed out enqueuing",
+// mark is embedded in Reply, so that refusal.Of finds the cause.
+type mark = refusal.Mark
+
+// publicCauses has the causes of package refusal that this package names.
+var publicCauses = map[refusal.Cause]Cause{
+	refusal.NoSpace: CauseNoSpace, refusal.TooLarge: CauseTooLarge, refusal.TooManyKeys: CauseTooManyKeys,
+	refusal.WrongType: CauseWrongType, refusal.NoLease: CauseNoLease, refusal.TooOld: CauseTooOld,
+	refusal.NoLogin: CauseNoLogin, refusal.NoRight: CauseNoRight, refusal.Redirect: CauseRedirect,
+	refusal.Unordered: CauseUnordered, refusal.Etcd: CauseEtcd, refusal.Slow: CauseSlow,
+	refusal.NoMemory: CauseNoMemory,
 }
 
-// Cause returns why the command has failed. Replies travel between nodes of different versions as
-// text, so the cause is derived from the text. This file is the only place that does so.
+// Cause returns why the command has failed.
 func (r Reply) Cause() Cause {
 	if r.kind != KindError {
 		return CauseOther
 	}
-	if r.text == outOfMemory {
-		return CauseNoMemory
+	return publicCauses[refusal.Of(r.mark)]
+}
+
+// decodeError turns the text of an error into a reply with its outcome and cause. It is the only
+// function that reads them from a text. A node's own errors pass through it like those of a peer,
+// so that a client gets the same treatment at the leader and at a follower.
+func decodeError(text string) Reply {
+	r := Reply{kind: KindError, text: text, mark: refusal.Decode(text), outcome: OutcomeFailed}
+	switch code, _, _ := strings.Cut(text, " "); code {
+	case codeTryAgain, codeRedirect:
+		r.outcome = OutcomeNotApplied
+	case codeNoLeader:
+		r.outcome = OutcomeNoLeader
+	case "UNKNOWN":
+		r.outcome = OutcomeUnknown
+	case "EXECABORT", "NORECEIPT":
+		r.outcome = OutcomeRefused
+	case "NOAUTH", "NOPERM", "WRONGPASS":
+		r.outcome = OutcomeDenied
 	}
-	code, rest, _ := strings.Cut(r.text, " ")
-	switch code {
-	case "WRONGTYPE":
-		return CauseWrongType
-	case "NOLEASE":
-		return CauseNoLease
-	case "TOOOLD":
-		return CauseTooOld
-	case "NOAUTH", "WRONGPASS":
-		return CauseNoLogin
-	case "NOPERM":
-		return CauseNoRight
-	case codeRedirect:
-		return CauseRedirect
+	switch cause := refusal.Of(r.mark); {
+	case strings.HasPrefix(text, replyTooLong):
+		r.outcome = OutcomeApplied
+	case strings.HasPrefix(text, notAnswered), cause == refusal.Settled:
+		r.outcome = OutcomeRefused
+	case strings.HasPrefix(text, "ERR not applied: "), cause == refusal.NoMemory:
+		r.outcome, r.beyondLimit = OutcomeRefused, !strings.HasSuffix(text, outOfOrder)
 	}
-	// Only the node's own refusals are searched. Other errors may quote what a client has sent.
-	reason, refused := strings.CutPrefix(rest, "not applied: ")
-	switch _, ofEtcd := mvcc.ParseError(rest); {
-	case ofEtcd:
-		return CauseEtcd
-	case !refused || r.Outcome() == OutcomeFailed:
-	case strings.HasPrefix(reason, "the disks are full"), strings.Contains(reason, "bitcask: no space left"):
-		return CauseNoSpace
-	case reason == ErrUnordered.Error():
-		return CauseUnordered
-	case slices.ContainsFunc(slowReasons, func(begin string) bool { return strings.HasPrefix(reason, begin) }):
-		return CauseSlow
-	case r.Outcome() != OutcomeRefused:
-	case strings.Contains(reason, tooManyKeys):
-		return CauseTooManyKeys
-	case strings.Contains(reason, " is too large: "):
-		return CauseTooLarge
-	}
-	return CauseOther
+	return r
 }
 
 // Message returns the text of an error without its first word, the code.

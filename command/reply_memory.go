@@ -1,7 +1,9 @@
 package command
 
+import "github.com/raftcask/raftcask/internal/data/refusal"
+
 // outOfMemory begins with the words of Redis, by which client libraries know the error.
-const outOfMemory = "OOM command not allowed when used memory > 'maxmemory'. Nothing was applied: delete keys, or raise --max-memory"
+var outOfMemory = "OOM " + refusal.NoMemory.Text()
 
 // OutOfMemory is the reply to a write that would add to a full memory. As in Redis, it concerns
 // only this command, and libraries do not send the command again.

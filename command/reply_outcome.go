@@ -32,31 +32,12 @@ const (
 	OutcomeUnknown                   // a write that may or may not have been applied
 )
 
-// Outcome returns what became of the command. The binary form of a reply has no field for it, and
-// nodes of every version must agree. So Outcome is derived from the first words of an error, which
-// clients depend on too.
+// Outcome returns what became of the command.
 func (r Reply) Outcome() Outcome {
-	switch {
-	case r.kind == KindNone:
+	if r.kind == KindNone {
 		return OutcomeUnknown
-	case r.kind != KindError, strings.HasPrefix(r.text, replyTooLong):
-		return OutcomeApplied
-	case strings.HasPrefix(r.text, "ERR not applied: "), strings.HasPrefix(r.text, notAnswered), r.text == outOfMemory:
-		return OutcomeRefused
 	}
-	switch code, _, _ := strings.Cut(r.text, " "); code {
-	case codeTryAgain, codeRedirect:
-		return OutcomeNotApplied
-	case codeNoLeader:
-		return OutcomeNoLeader
-	case "UNKNOWN":
-		return OutcomeUnknown
-	case "EXECABORT", "NORECEIPT":
-		return OutcomeRefused
-	case "NOAUTH", "NOPERM", "WRONGPASS":
-		return OutcomeDenied
-	}
-	return OutcomeFailed
+	return r.outcome
 }
 
 // replyTooLong begins the error that replaces a reply which does not fit into a message between

@@ -15,13 +15,13 @@ var setRows = typed("set",
 	row("sadd", -3, Write, growFast, oneKey(appends), "", "1.0.0", "key member [member ...]", "Add members to a set.", runSAdd),
 	row("srem", -3, Write, writeFast, oneKey(removes), "", "1.0.0", "key member [member ...]", "Remove members from a set.", removing(keyspace.Set, eventSet, "srem")),
 	row("smove", 4, Write, writeFast, twoKeys(takes, appends), "", "1.0.0", "source destination member", "Move a member from one set to another.", runSMove),
-	row("spop", -2, Write, writeFast, oneKey(takes), "", "1.0.0", "key [count]", "Take random members from a set.", runSPop, picksLimited),
+	row("spop", -2, Write, writeFast, oneKey(takes), "", "1.0.0", "key [count]", "Pop random members from a set.", runSPop, picksLimited),
 	row("scard", 2, Read, readFast, oneKey(looks), "", "1.0.0", "key", "Count the members of a set.", counting(keyspace.Set)),
-	row("sismember", 3, Read, readFast, oneKey(looks), "", "1.0.0", "key member", "Tell whether a set has a member.", runSIsMember),
+	row("sismember", 3, Read, readFast, oneKey(looks), "", "1.0.0", "key member", "Report whether a set has a member.", runSIsMember),
 	row("smismember", -3, Read, readFast, oneKey(reads), "", "6.2.0", "key member [member ...]", "Tell for several members whether a set has them.", runSMIsMember),
 	row("smembers", 2, Read, read, oneKey(reads), "", "1.0.0", "key", "Return all members of a set.", runSMembers, unordered),
 	row("srandmember", -2, Read, read, oneKey(reads), "", "1.0.0", "key [count]", "Return random members of a set.", runSRandMember, picksLimited),
-	row("sscan", -3, Read, read, oneKey(reads), "", "2.8.0", "key cursor [MATCH pattern] [COUNT count]", "Go through the members of a set, some at a time.", runSScan, scanDiffers),
+	row("sscan", -3, Read, read, oneKey(reads), "", "2.8.0", "key cursor [MATCH pattern] [COUNT count]", "Iterate over the members of a set, some at a time.", runSScan, scanDiffers),
 )
 
 func openSet(tx Tx, key []byte) members.Hash { return hashOf(openCollection(tx, key, keyspace.Set)) }
@@ -29,6 +29,7 @@ func openSet(tx Tx, key []byte) members.Hash { return hashOf(openCollection(tx, 
 func runSAdd(tx Tx, args [][]byte) Reply {
 	c := openCollection(tx, args[1], keyspace.Set)
 	before := c.Len()
+	hashOf(c).Gather(args[2:], 1)
 	for _, member := range args[2:] {
 		if !hashOf(c).Has(member) { // Put would write the node again
 			hashOf(c).Put(member, nil)
@@ -97,6 +98,7 @@ func popMembers(tx Tx, c *collection, count int64) (taken Reply) {
 
 func runSMIsMember(tx Tx, args [][]byte) Reply {
 	set, found := openSet(tx, args[1]), make([]Reply, len(args)-2)
+	set.Gather(args[2:], 1)
 	for i, member := range args[2:] {
 		found[i] = flag01(set.Has(member))
 	}

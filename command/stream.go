@@ -12,7 +12,7 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
-const trimsRoughly = differs("With ~, it removes entries in steps of 100, or fewer if they are long; the steps may end elsewhere than those of Redis.")
+const trimsRoughly = differs("With ~, it removes entries in steps of 100, or fewer if they are long; the remaining length may differ from that in Redis.")
 
 var streamRows = slices.Concat(streamReadRows, streamGroupRows, streamInfoRows, streamDeleteRows, []*Spec{
 	row("xadd", -5, Write, growFast, oneKey(updates|creates), "stream", "5.0.0", "key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [MAXLEN|MINID [=|~] threshold [LIMIT count]] *|id field value [field value ...]", "Append an entry to a stream.", runXAdd, level(keyspace.LevelCollections), trimsRoughly),

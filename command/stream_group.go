@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	watchSeesGroups = differs("For WATCH, a change of a group is a change of its stream.")
+	watchSeesGroups = differs("Changing a group aborts transactions that WATCH its stream.")
 	claimsQuietly   = "The user needs the right to read the key. " + watchSeesGroups
 )
 

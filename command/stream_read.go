@@ -240,6 +240,7 @@ func (g *group) deliverNew(r *streamRead, size *streamReplySize) (entries []Repl
 			g.assign(old, c, now, 1)
 		}
 	}
+	g.readAhead(len(ids))
 	g.store()
 	g.touch(c, !r.noAck)
 	return entries

@@ -9,7 +9,7 @@ const ownClients = differs("Without ID or --redis-mode single, it covers the con
 // connectionRows are the commands that the client connection answers. Their code needs the state of
 // the connection, so it is not in this package.
 var connectionRows = []*Spec{
-	row("ping", -1, Connection, "fast", noKeys, "connection", "1.0.0", "[message]", "Ask for a sign of life.", nil, WhileSubscribed),
+	row("ping", -1, Connection, "fast", noKeys, "connection", "1.0.0", "[message]", "Check that the node responds.", nil, WhileSubscribed),
 	row("echo", 2, Connection, session, noKeys, "connection", "1.0.0", "message", "Return the message.", nil),
 	row("hello", -1, Connection, handshake, noKeys, "connection", "6.0.0", "[protover [AUTH username password] [SETNAME clientname]]", "Choose the version of the protocol.", nil, Unrestricted),
 	row("auth", -2, Connection, handshake, noKeys, "connection", "1.0.0", "[username] password", "Log in with a password.", nil, Unrestricted),
@@ -18,7 +18,7 @@ var connectionRows = []*Spec{
 	row("select", 2, Connection, session, noKeys, "connection", "1.0.0", "index", "Choose one of the databases 0 to 15.", nil, differs("After a refused SELECT, commands on data are refused until another SELECT succeeds.")),
 	explained(container(row("client", -2, Connection, "", noKeys, "connection", "2.4.0", "subcommand [argument ...]", "Describe and close connections, and set up this one.", nil),
 		row("client|caching", 3, Connection, "noscript loading stale", noKeys, "connection", "6.0.0", "(YES|NO)", "Say whether the keys of the next command are tracked, with OPTIN or OPTOUT.", nil),
-		row("client|capa", -3, Connection, "loading stale", noKeys, "connection", "7.4.0", "capability [capability ...]", "Tell what the client can do. REDIRECT: it follows the reply REDIRECT to the leader. FAREWELL: it accepts an error reply from a node that stops, even if it has sent no command. INDEPENDENT: an error reply to one command does not make it send other commands again.", nil, Unrestricted),
+		row("client|capa", -3, Connection, "loading stale", noKeys, "connection", "7.4.0", "capability [capability ...]", "Tell what the client can do. REDIRECT: it follows the reply REDIRECT to the leader. FAREWELL: it accepts an error reply from a node that stops, even if it has sent no command, and is refused quickly while there is no leader. INDEPENDENT: an error reply to one command does not make it send other commands again.", nil, Unrestricted),
 		row("client|getname", 2, Connection, "loading stale", noKeys, "connection", "2.6.9", "", "Return the name of this connection.", nil),
 		row("client|getredir", 2, Connection, "noscript loading stale", noKeys, "connection", "6.0.0", "", "Return the connection that gets the invalidations of this one: 0 for itself, -1 without tracking.", nil),
 		row("client|id", 2, Connection, "loading stale", noKeys, "connection", "5.0.0", "", "Return the number of this connection, which no other node uses.", nil),
@@ -33,7 +33,7 @@ var connectionRows = []*Spec{
 		row("client|setname", 3, Connection, "loading stale", noKeys, "connection", "2.6.9", "name", "Give this connection a name.", nil),
 		row("client|tracking", -3, Connection, "noscript loading stale", noKeys, "connection", "6.0.0", "(ON|OFF) [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]", "Tell this client when keys that it has read change, or with BCAST, keys with a prefix.", nil, level(keyspace.LevelPubSub), differs("REDIRECT must name a connection to the same node. For BCAST, the user must be allowed to read all keys with each prefix.")),
 		row("client|trackinginfo", 2, Connection, "noscript loading stale", noKeys, "connection", "6.2.0", "", "Describe the tracking of this connection.", nil),
-		row("client|unblock", -3, Connection, admin, noKeys, "connection", "5.0.0", "client-id [TIMEOUT|ERROR]", "End the wait of a connection in BLPOP, XREAD or a similar command.", nil, differs("It answers 0 for a command that is just trying to take something.")),
+		row("client|unblock", -3, Connection, admin, noKeys, "connection", "5.0.0", "client-id [TIMEOUT|ERROR]", "End the wait of a connection in BLPOP, XREAD or a similar command.", nil, differs("It returns 0 if the blocked command is attempting a pop at that moment.")),
 		row("client|unpause", 2, Connection, admin, noKeys, "connection", "6.2.0", "", "End a pause.", nil))),
 	explained(container(row("command", -1, Connection, "loading stale", noKeys, "server", "2.8.13", "[subcommand [argument ...]]", "Describe the commands.", nil, in("connection")),
 		row("command|count", 2, Connection, "loading stale", noKeys, "server", "2.8.13", "", "Count the commands.", nil, in("connection")),
@@ -50,6 +50,8 @@ var connectionRows = []*Spec{
 		row("slowlog|get", -2, Connection, admin, noKeys, "server", "2.2.12", "[count]", "List the latest commands that took longer than slowlog-log-slower-than (in µs).", nil, differs("Only a user who may read all keys sees the arguments.")),
 		row("slowlog|len", 2, Connection, admin, noKeys, "server", "2.2.12", "", "Count the commands in the list of slow commands.", nil),
 		row("slowlog|reset", 2, Connection, admin, noKeys, "server", "2.2.12", "", "Empty the list of slow commands.", nil))),
+	explained(container(row("module", -2, Connection, "", noKeys, "server", "4.0.0", "subcommand [argument ...]", "Tell that there are no modules.", nil, differs("No module can be loaded.")),
+		row("module|list", 2, Connection, "admin noscript", noKeys, "server", "4.0.0", "", "Return an empty list.", nil))),
 	explained(container(row("latency", -2, Connection, "", noKeys, "server", "2.8.13", "subcommand [argument ...]", "Tell how long commands take.", nil),
 		row("latency|histogram", -2, Connection, admin, noKeys, "server", "7.0.0", "[command [command ...]]", "Count the calls of each command by how many µs they took; the time of a pipeline is divided equally among its commands.", nil),
 		row("latency|history", 3, Connection, admin, noKeys, "server", "2.8.13", "event", "Return an empty list; see SLOWLOG GET.", nil, differs("There is no latency monitor.")),

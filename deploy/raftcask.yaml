@@ -35,7 +35,13 @@ join: [127.0.0.1:10379]
 #peer-addr: ":9379"
 #gossip-addr: ":10379"
 
-# TLS for clients, on the Redis and HTTP ports. The secret protects the traffic between nodes.
+# For programs that are set up for Redis Sentinel: a port that answers as a Sentinel, the master's
+# name, and a mode in which no library takes the nodes for a Redis Cluster.
+#sentinel-addr: ":26379"
+#sentinel-name: mymaster
+#redis-mode: sentinel
+
+# TLS for clients, on all their ports. The secret protects the traffic between nodes.
 # After a renewal, run "systemctl reload raftcask".
 #tls-cert: /etc/raftcask/tls.crt
 #tls-key: /etc/raftcask/tls.key

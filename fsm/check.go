@@ -9,7 +9,7 @@ import (
 )
 
 // CheckRequest refuses entries that raft or the engine could not handle. Without this check, raft
-// v1.8.0 would store an invalid configuration, and panic over it, now and at each later start.
+// v1.7.3 would store an invalid configuration, and panic over it, now and at each later start.
 func CheckRequest(req *raft.AppendEntriesRequest) error {
 	index, term := req.PrevLogEntry, max(req.PrevLogTerm, 1)
 	for _, log := range req.Entries {

@@ -6,6 +6,9 @@
 //	logs := fsm.NewLogStore(store)
 //	raft.NewRaft(conf, machine, logs, stable, fsm.NewSnapshotStore(logs), transport)
 //
+// This package is a part of the server, and is not meant for applications. They use the packages
+// client, bitcask and node.
+//
 // Raft's log is the store's own log, so an entry is written to disk only once (LogStore.StoreLogs).
 // ApplyBatch only changes the index in memory, and a snapshot is a list of existing files.
 //

@@ -24,7 +24,7 @@ type LogStore struct {
 
 	// OnFatal is called with an error after which the node must stop.
 	OnFatal func(error)
-	// OnCut is called when raft is wrong about what the log contains. raft v1.8.0 reads the log
+	// OnCut is called when raft is wrong about what the log contains. raft v1.7.3 reads the log
 	// only when it starts, and does not notice the following:
 	//
 	//   - Entries at the end of the log were deleted, and no new ones were stored
@@ -77,7 +77,7 @@ const logSnapshotEnd = raft.LogType(bitcask.MaxKind) + 1
 // GetLog reads one entry. It returns raft.ErrLogNotFound if the log does not have the entry.
 //
 // If the last entry of the saved snapshot is no longer in the log, GetLog returns a placeholder
-// with the entry's index and term. raft v1.8.0 remembers this term only while the log is empty. But
+// with the entry's index and term. raft v1.7.3 remembers this term only while the log is empty. But
 // it needs the term later too, if a leader got no answer and sends the first entries after the
 // snapshot again.
 func (l *LogStore) GetLog(index uint64, out *raft.Log) error {
@@ -236,7 +236,7 @@ func (l *LogStore) find(index, term uint64) (held bool, err error) {
 
 // SkipSnapshot removes from a request the entries that the saved snapshot covers. Leaders send such
 // old entries to a follower whose disk is full. If the follower's log no longer has the entry
-// before them, raft v1.8.0 refuses the request, or stores old entries after the snapshot. After a
+// before them, raft v1.7.3 refuses the request, or stores old entries after the snapshot. After a
 // refusal, the leader may have to send a snapshot, which contains nothing new for this node.
 //
 // The leader counts the removed entries as acknowledged, so they must be the same as in this node's

@@ -32,8 +32,9 @@ type Config struct {
 	// Addr, unless the setting "id" names it.
 	Addr string
 	// Join has the Addr of all nodes, and may be the same list for each. Nodes with empty
-	// directories found a cluster as soon as all of them run, or else join the one that exists. With
-	// only one address, the node only joins. A new node without Join founds a cluster by itself.
+	// directories found a cluster when all of them run, and no cluster has contacted them for ten
+	// seconds (three on loopback). With only one address, the node only joins. A new node without
+	// Join founds a cluster by itself.
 	Join []string
 	// JoinOnly keeps the node from founding a cluster. Set it once the cluster runs: otherwise the
 	// nodes found a second one if all their directories seem empty, as when no volume is mounted.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -118,6 +119,9 @@ func TestFailedWriteOfATermEndsNoProgram(t *testing.T) {
 }
 
 func TestCopyWhoseVotesAreWipedHeals(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows lets nobody cut a mapped file")
+	}
 	t.Parallel()
 	all := copies(t)
 	nodes := startAll(t, all)

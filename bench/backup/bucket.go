@@ -25,8 +25,7 @@ import (
 
 const (
 	bucketAddress = "s3://backups/bench"
-	delayWrites   = 30
-	idleMinutes   = 2
+	delayWrites   = 10
 )
 
 // compareBucket returns the page of results for a bucket. Nobody writes during the whole copies.
@@ -47,8 +46,8 @@ func compareBucket(ctx context.Context, c *cluster, o options, conditions string
 	c.env = rig.S3Env("http://"+s3Addr, c.dir)
 
 	dir, restored := filepath.Join(c.dir, "backup"), filepath.Join(c.dir, "restored")
-	backUp := []string{"backup", bucketAddress, "--addr", c.followerAddr, "--encrypt-to", key.Recipient().String(), "--output", "json"}
-	toDir := &run{name: "backup to a directory", args: []string{"backup", dir, "--addr", c.followerAddr}, alone: true}
+	backUp := []string{"backup", bucketAddress, "--addr", c.source.RespAddr, "--encrypt-to", key.Recipient().String(), "--output", "json"}
+	toDir := &run{name: "backup to a directory", args: []string{"backup", dir, "--addr", c.source.RespAddr}, alone: true}
 	toBucket := &run{name: "backup to the bucket", args: backUp, alone: true}
 	fromDir := &run{name: "restore from the directory", args: []string{"restore", dir, restored}, alone: true}
 	fromBucket := &run{name: "restore from the bucket", args: []string{"restore", bucketAddress, restored, "--identity", keyFile}, alone: true}
@@ -74,25 +73,18 @@ func compareBucket(ctx context.Context, c *cluster, o options, conditions string
 	if err := json.Unmarshal(again.stdout.Bytes(), &second); err != nil {
 		return "", err
 	}
-	delay, requests, err := c.measureFollow(ctx, backUp, s3Addr)
+	delay, err := c.measureFollow(ctx, backUp, s3Addr)
 	if err != nil {
-		return "", err
-	}
-	large := &run{args: backUp, alone: true}
-	if err := c.fill(ctx, values, o.largeMiB<<20/valueBytes); err != nil {
-		return "", err
-	}
-	if err := c.measure(ctx, large, objects); err != nil {
 		return "", err
 	}
 
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Backups to a bucket\n\n%d MiB in random values of %d KiB, which cannot be compressed. One node, the backup and the S3 server (versitygw) share one machine and one disk, "+
-		"over loopback without TLS. The bucket is encrypted, and the directory is not. Means of %d rounds.\n\n%s\n\n", o.mib, valueBytes>>10, o.rounds, conditions)
+		"over loopback without TLS. The bucket is encrypted, and the directory is not. Rounds: %d; their mean counts.\n\n%s\n\n", o.mib, valueBytes>>10, o.rounds, conditions)
 	b.WriteString("| | seconds | MiB/s | the command's processor time, s | its peak, MiB |\n|---|--:|--:|--:|--:|\n")
 	for _, r := range runs {
 		seconds := r.took.Seconds() / float64(o.rounds)
-		fmt.Fprintf(&b, "| %s | %.2f | %.0f | %.2f | %d |\n", r.name, seconds, float64(o.mib)/seconds, r.cpu.Seconds()/float64(o.rounds), r.clientKiB>>10)
+		fmt.Fprintf(&b, "| %s | %.2f | %.0f | %.2f | %d |\n", r.name, seconds, float64(o.mib)/seconds, r.cpu.Seconds()/float64(o.rounds), r.clientBytes>>20)
 	}
 	b.WriteString("\n| | result | target | |\n|---|--:|--:|---|\n")
 	row := func(what, format string, got, target float64, met bool) {
@@ -102,22 +94,19 @@ func compareBucket(ctx context.Context, c *cluster, o options, conditions string
 	share := 100 * second.Uploaded / float64(o.mib<<20)
 	row("backup, × the rate to a directory", "%.2f", up, 0.6, up >= 0.6)
 	row("restore, × the rate from a directory", "%.2f", down, 0.6, down >= 0.6)
-	row(fmt.Sprintf("memory of the backup at %d MiB", o.mib), "%.0f MiB", float64(toBucket.clientKiB>>10), 96, toBucket.clientKiB <= 96<<10)
-	row(fmt.Sprintf("memory of the backup at %d MiB", o.largeMiB), "%.0f MiB", float64(large.clientKiB>>10), 96, large.clientKiB <= 96<<10)
+	row(fmt.Sprintf("memory of the backup at %d MiB", o.mib), "%.0f MiB", float64(toBucket.clientBytes>>20), 96, toBucket.clientBytes <= 96<<20)
 	row("uploaded after 1 % of the data has changed", "%.1f %%", share, 5, share <= 5)
 	row(fmt.Sprintf("an acknowledged write is in the bucket after, at worst of %d", delayWrites), "%.2f s", delay.Seconds(), 2, delay <= 2*time.Second)
-	row(fmt.Sprintf("requests in a minute while the cluster is idle, of %d minutes", idleMinutes), "%.1f", requests, 1, requests <= 1)
 	fmt.Fprintf(&b, "\nMemory is resident and anonymous, read every %v.\n", sampleEvery)
 	return b.String(), nil
 }
 
-// measureFollow runs a continuous backup behind a proxy that counts its requests. Each write comes
+// measureFollow runs a continuous backup behind a proxy that counts its objects. Each write comes
 // at the worst moment, just after the one before it was stored.
-func (c *cluster) measureFollow(ctx context.Context, args []string, s3Addr string) (worst time.Duration, perMinute float64, err error) {
-	var requests, stored atomic.Int64
+func (c *cluster) measureFollow(ctx context.Context, args []string, s3Addr string) (worst time.Duration, err error) {
+	var stored atomic.Int64
 	server := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s3Addr})
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		requests.Add(1)
 		server.ServeHTTP(w, r)
 		if r.Method == http.MethodPut && strings.Contains(r.URL.Path, "/log/") {
 			stored.Add(1)
@@ -128,7 +117,7 @@ func (c *cluster) measureFollow(ctx context.Context, args []string, s3Addr strin
 	cmd.Env = rig.S3Env(proxy.URL, c.dir)
 	follower, err := rig.StartLogged(cmd, filepath.Join(c.dir, "follow.log"))
 	if err != nil {
-		return 0, 0, err
+		return 0, err
 	}
 	defer func() { err = errors.Join(err, follower.Stop(time.Minute)) }()
 	awaitObjects := func(count int64) error {
@@ -140,23 +129,18 @@ func (c *cluster) measureFollow(ctx context.Context, args []string, s3Addr strin
 		return nil
 	}
 	if err := awaitObjects(1); err != nil {
-		return 0, 0, err
+		return 0, err
 	}
 	for range delayWrites {
 		before := stored.Load()
 		if err := c.sdk.Set(ctx, "delay", []byte("value")); err != nil {
-			return 0, 0, err
+			return 0, err
 		}
 		acknowledged := time.Now()
 		if err := awaitObjects(before + 1); err != nil {
-			return 0, 0, err
+			return 0, err
 		}
 		worst = max(worst, time.Since(acknowledged))
 	}
-	before := requests.Load()
-	select {
-	case <-time.After(idleMinutes * time.Minute):
-	case <-ctx.Done():
-	}
-	return worst, float64(requests.Load()-before) / idleMinutes, ctx.Err()
+	return worst, nil
 }

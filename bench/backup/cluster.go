@@ -8,17 +8,15 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"syscall"
 	"time"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 	"github.com/raftcask/raftcask/client"
-	"github.com/raftcask/raftcask/internal/rig"
 )
 
 const (
@@ -29,71 +27,32 @@ const (
 	sampleEvery = 10 * time.Millisecond
 )
 
-// cluster is a running "raftcask dev".
+// cluster is the nodes whose data is copied, with a client.
 type cluster struct {
+	*testbed.Cluster
 	bin, dir string
-	dev      *rig.Process
-	addrs    []string
+	source   *testbed.Node // a follower, or the only node
 	sdk      *client.Client
 	distinct bool     // all values differ, so that no compression gains anything
 	env      []string // of the commands that are measured; nil: that of this process
-
-	followerAddr, followerDir, followerPID string
 }
 
 func startCluster(ctx context.Context, o options, dir string) (*cluster, error) {
-	nodes := 3
-	if o.bucket {
-		nodes = 1
-	}
-	dev, err := rig.StartLogged(exec.Command(o.Bin, "dev", "--nodes", strconv.Itoa(nodes), "--dir", filepath.Join(dir, "nodes"), "--resp-port", strconv.Itoa(o.port)), filepath.Join(dir, "dev.log"))
+	single := o.bucket || o.disaster
+	nodes, err := testbed.Start(ctx, testbed.Options{Bin: o.Bin, Dir: dir, Port: o.port, Single: single})
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{bin: o.Bin, dir: dir, dev: dev, addrs: make([]string, nodes), distinct: o.bucket}
-	err = dev.Await(ctx, time.Minute, func() error {
-		if !strings.Contains("\n"+dev.Output(), "\nready") {
-			return errors.New("raftcask dev is not ready: are its ports free?")
-		}
-		return nil
-	})
-	if err == nil {
-		err = c.connect(ctx, o.port, dir)
+	c := &cluster{Cluster: nodes, bin: o.Bin, dir: dir, source: nodes.Leader, distinct: o.bucket}
+	if !single {
+		c.source = c.Followers()[0]
 	}
+	c.sdk, err = client.New(client.Options{Addrs: c.Addrs(), Timeout: time.Minute})
 	if err != nil {
-		return nil, errors.Join(err, c.stop())
+		c.Close()
+		return nil, err
 	}
 	return c, nil
-}
-
-// connect opens the SDK, and finds a follower, or the only node.
-func (c *cluster) connect(ctx context.Context, port int, dir string) (err error) {
-	addrs := c.addrs
-	for i := range addrs {
-		addrs[i] = fmt.Sprint("127.0.0.1:", port+i)
-	}
-	if c.sdk, err = client.New(client.Options{Addrs: addrs, Timeout: time.Minute}); err != nil {
-		return err
-	}
-	status, err := exec.CommandContext(ctx, c.bin, "cluster", "status", "--output", "json", "--addr", addrs[0]).Output()
-	if err != nil {
-		return fmt.Errorf("raftcask cluster status: %w", err)
-	}
-	follower := 0
-	if len(addrs) > 1 && strings.Contains(string(status), `"leader": "n1"`) {
-		follower = 1
-	}
-	c.followerAddr, c.followerDir = addrs[follower], filepath.Join(dir, "nodes", fmt.Sprint("n", follower+1))
-	pid, err := os.ReadFile(filepath.Join(c.followerDir, "pid"))
-	c.followerPID = strings.TrimSpace(string(pid))
-	return err
-}
-
-func (c *cluster) stop() (err error) {
-	if c.sdk != nil {
-		err = c.sdk.Close()
-	}
-	return errors.Join(err, c.dev.Stop(time.Minute))
 }
 
 // fill writes the keys with the numbers from first up to end.
@@ -145,7 +104,8 @@ func (c *cluster) measure(ctx context.Context, r *run, dest string) error {
 	defer stop()
 	sampler.Go(func() {
 		for ; running.Err() == nil; time.Sleep(sampleEvery) {
-			r.clientKiB, r.nodeKiB = max(r.clientKiB, memoryKiB(strconv.Itoa(cmd.Process.Pid))), max(r.nodeKiB, memoryKiB(c.followerPID))
+			r.clientBytes = max(r.clientBytes, machine.MemoryBytes(cmd.Process.Pid))
+			r.nodeBytes = max(r.nodeBytes, machine.MemoryBytes(c.source.PID()))
 		}
 	})
 	if err := c.timeBesideWriters(ctx, r, cmd.Wait); err != nil {
@@ -181,11 +141,4 @@ func (c *cluster) write(ctx, running context.Context, key string) (times []time.
 		times = append(times, time.Since(start))
 	}
 	return times, err
-}
-
-// memoryKiB returns 0 for a process that has ended.
-func memoryKiB(pid string) int {
-	text, _ := machine.Field("/proc/"+pid+"/status", "RssAnon")
-	n, _ := strconv.Atoi(strings.TrimSuffix(text, " kB"))
-	return n
 }

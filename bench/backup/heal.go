@@ -8,62 +8,32 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
-	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/bench/internal/program"
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 	"github.com/raftcask/raftcask/client"
-	"github.com/raftcask/raftcask/internal/rig"
 )
 
-const (
-	copyLimit = 10 * time.Minute
-	// saveTime lets the nodes save what they remember of the last write. Then quietTime begins.
-	saveTime  = 10 * time.Second
-	quietTime = 20 * time.Second
-)
+const copyLimit = 10 * time.Minute
 
-// healing compares the two ways in which a node gets all data.
-type healing struct {
-	*cluster
-	port     int
-	follower *rig.Process // nil while "raftcask dev" runs it
-	command  []string     // of the follower
-}
-
-// compareHealing is like compareBackups.
-func compareHealing(ctx context.Context, c *cluster, o options, conditions string) (text string, err error) {
-	line, err := os.ReadFile("/proc/" + c.followerPID + "/cmdline")
-	if err != nil {
-		return "", err
-	}
-	h := &healing{cluster: c, port: o.port, command: strings.Split(strings.TrimSuffix(string(line), "\x00"), "\x00")}
-	defer func() {
-		if h.follower != nil {
-			err = errors.Join(err, h.follower.Kill())
-		}
-	}()
+// compareHealing compares the two ways in which a node gets all data. It is like compareBackups.
+func compareHealing(ctx context.Context, c *cluster, o options, conditions string) (string, error) {
 	idle, join, heal := &run{name: "neither"}, &run{name: "a new node joins"}, &run{name: "a damaged node heals"}
-	syscall.Sync()
-	time.Sleep(saveTime)
-	before := h.bytesWritten()
-	time.Sleep(quietTime)
-	written := h.bytesWritten() - before
 	for i := range o.rounds {
-		if err := errors.Join(c.measure(ctx, idle, filepath.Join(c.dir, "none")), h.join(ctx, join, fmt.Sprint("new", i))); err != nil {
+		if err := errors.Join(c.measure(ctx, idle, filepath.Join(c.dir, "none")), c.join(ctx, join, fmt.Sprint("new", i))); err != nil {
 			return "", err
 		}
-		if err := h.heal(ctx, heal); err != nil {
+		if err := c.heal(ctx, heal); err != nil {
 			return "", err
 		}
 	}
 
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Self-healing\n\n%d MiB in values of %d KiB. All nodes and %d writers share one machine and one disk. Each writer sets 100 bytes through the Go SDK, and pauses for %v. "+
-		"A time begins with the start of the node's process. A join ends when the new standby is ready. A healing, of a follower with a damaged manifest, ends when it votes again and has deleted its old files. Means of %d rounds.\n\n%s\n\n",
+		"A time begins with the start of the node's process. A join ends when the new standby is ready. A healing, of a follower with a damaged manifest, ends when it votes again and has deleted its old files. Rounds: %d; their mean counts.\n\n%s\n\n",
 		o.mib, valueBytes>>10, writers, writerPause, o.rounds, conditions)
 	b.WriteString("| | seconds | writes | p50, ms | p99, ms | longest, ms |\n|---|--:|--:|--:|--:|--:|\n")
 	for _, r := range []*run{idle, join, heal} {
@@ -72,59 +42,37 @@ func compareHealing(ctx context.Context, c *cluster, o options, conditions strin
 	took, delay := heal.took.Seconds()/join.took.Seconds(), heal.quantile(0.99)/idle.quantile(0.99)
 	fmt.Fprintf(&b, "\n- A healing takes **%.2f** times as long as a join (target 1.5 or less: %s).\n", took, program.Verdict(took <= 1.5))
 	fmt.Fprintf(&b, "- It makes the writers' p99 **%.2f** times as long (target 2 or less: %s).\n", delay, program.Verdict(delay <= 2))
-	fmt.Fprintf(&b, "- Three idle nodes wrote **%d** bytes to the disk in %v.\n", written, quietTime)
 	return b.String(), nil
 }
 
-// bytesWritten adds up what the nodes of "raftcask dev" have sent to the disk.
-func (h *healing) bytesWritten() (sum int) {
-	for i := range 3 {
-		pid, _ := os.ReadFile(filepath.Join(h.dir, "nodes", fmt.Sprint("n", i+1), "pid"))
-		text, _ := machine.Field("/proc/"+strings.TrimSpace(string(pid))+"/io", "write_bytes")
-		n, _ := strconv.Atoi(text)
-		sum += n
-	}
-	return sum
-}
-
 // join adds a standby, and removes it again.
-func (h *healing) join(ctx context.Context, r *run, name string) error {
-	addr := func(offset int) string { return fmt.Sprint("127.0.0.1:", h.port+offset) }
-	dir := filepath.Join(h.dir, name)
+func (c *cluster) join(ctx context.Context, r *run, name string) error {
 	syscall.Sync()
-	node, err := rig.StartLogged(exec.Command(h.bin, "serve", "--id", name, "--data", dir, "--join", addr(3000),
-		"--resp-addr", addr(3), "--http-addr", addr(1003), "--peer-addr", addr(2003), "--gossip-addr", addr(3003)), dir+".log")
+	node, err := c.Join(name)
 	if err != nil {
 		return err
 	}
-	err = h.timeBesideWriters(ctx, r, func() error { return h.await(ctx, node, name, func(s nodeStatus) bool { return s.Ready }) })
+	err = c.timeBesideWriters(ctx, r, func() error { return c.await(ctx, node, func(s nodeStatus) bool { return s.Ready }) })
 	if err == nil {
-		err = exec.CommandContext(ctx, h.bin, "cluster", "remove", name, "--addr", addr(0)).Run()
+		err = exec.CommandContext(ctx, c.bin, "cluster", "remove", name, "--addr", c.Leader.RespAddr).Run()
 	}
-	return errors.Join(err, node.Kill(), os.RemoveAll(dir))
+	return errors.Join(err, node.Kill(), os.RemoveAll(node.Dir))
 }
 
 // heal kills the follower, damages its manifest, and starts it again.
-func (h *healing) heal(ctx context.Context, r *run) (err error) {
-	pid, _ := strconv.Atoi(h.followerPID)
-	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
+func (c *cluster) heal(ctx context.Context, r *run) error {
+	if err := c.source.Kill(); err != nil {
 		return err
 	}
-	if err := rig.Until(ctx, time.Minute, func() error {
-		if syscall.Kill(pid, 0) == nil {
-			return errors.New("the follower still runs")
-		}
-		return os.WriteFile(filepath.Join(h.followerDir, "groups/0000/cask/MANIFEST"), []byte("damaged"), 0o600)
-	}); err != nil {
+	if err := os.WriteFile(filepath.Join(c.source.Dir, "groups/0000/cask/MANIFEST"), []byte("damaged"), 0o600); err != nil {
 		return err
 	}
 	syscall.Sync()
-	if h.follower, err = rig.StartLogged(exec.Command(h.command[0], h.command[1:]...), filepath.Join(h.dir, "follower.log")); err != nil {
+	if err := c.source.Start(); err != nil {
 		return err
 	}
-	h.followerPID = strconv.Itoa(h.follower.PID())
-	return h.timeBesideWriters(ctx, r, func() error {
-		return h.await(ctx, h.follower, filepath.Base(h.followerDir), func(s nodeStatus) bool { return s.Ready && s.Disk.Stage == "healed" })
+	return c.timeBesideWriters(ctx, r, func() error {
+		return c.await(ctx, c.source, func(s nodeStatus) bool { return s.Ready && s.Disk.Stage == "healed" })
 	})
 }
 
@@ -137,8 +85,8 @@ type nodeStatus struct {
 }
 
 // await waits for a node's row in the cluster's status.
-func (h *healing) await(ctx context.Context, node *rig.Process, name string, ok func(nodeStatus) bool) error {
-	asker, err := client.New(client.Options{Addrs: h.addrs}) // the writers must not wait behind its requests
+func (c *cluster) await(ctx context.Context, node *testbed.Node, ok func(nodeStatus) bool) error {
+	asker, err := client.New(client.Options{Addrs: c.Addrs()}) // the writers must not wait behind its requests
 	if err != nil {
 		return err
 	}
@@ -156,10 +104,10 @@ func (h *healing) await(ctx context.Context, node *rig.Process, name string, ok 
 			return err
 		}
 		for _, s := range status.Nodes {
-			if s.ID == name && ok(s) {
+			if s.ID == node.ID && ok(s) {
 				return nil
 			}
 		}
-		return fmt.Errorf("%s is not done: %s", name, text)
+		return fmt.Errorf("%s is not done: %s", node.ID, text)
 	})
 }

@@ -4,7 +4,8 @@
 //	go run ./backup -raftcask ../bin/raftcask -mib 2048
 //
 // With -heal it measures the other two ways to copy all data: a damaged node heals, and a new node
-// joins. With -bucket it measures an encrypted bucket beside a directory, on one node.
+// joins. With -bucket it measures an encrypted bucket beside a directory, on one node. With
+// -disaster it times a restore and a search in a long log, in a distant bucket.
 package main
 
 import (
@@ -25,21 +26,20 @@ import (
 
 type options struct {
 	program.Subject
-	mib, port, rounds int
-	heal, bucket      bool
-	largeMiB          int
+	mib, port, rounds      int
+	heal, bucket, disaster bool
 }
 
 func main() { os.Exit(program.Run(os.Args[1:], os.Stdout, os.Stderr, parse, measure)) }
 
 func parse(args []string, stderr io.Writer) (o options, err error) {
 	f := o.Flags("backup", "room for five times the data", stderr)
-	f.IntVar(&o.mib, "mib", 2048, "size of the data")
+	f.IntVar(&o.mib, "mib", 1024, "size of the data")
 	f.IntVar(&o.port, "port", 18379, "RESP port of the first node")
-	f.IntVar(&o.rounds, "rounds", 2, "how often each backup runs")
+	f.IntVar(&o.rounds, "rounds", 1, "how often each backup runs")
 	f.BoolVar(&o.heal, "heal", false, "measure a node that heals, beside a new node that joins")
 	f.BoolVar(&o.bucket, "bucket", false, "measure an encrypted bucket, beside a directory")
-	f.IntVar(&o.largeMiB, "large-mib", 10240, "with -bucket: size of the data at which the memory is measured again")
+	f.BoolVar(&o.disaster, "disaster", false, "time a restore and a search in a long log, in a distant bucket")
 	if err = f.Parse(args); err == nil && (o.mib < 1 || o.rounds < 1 || f.NArg() > 0) {
 		err = errors.New("-mib and -rounds must be positive, and there are no other arguments")
 		fmt.Fprintln(stderr, err)
@@ -58,36 +58,39 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, c.stop()) }()
+	defer c.Close()
+	defer func() { err = errors.Join(err, c.sdk.Close()) }()
 	if err := c.fill(ctx, 0, o.mib<<20/valueBytes); err != nil {
 		return err
 	}
-	compare, target := compareBackups, "bench-backup"
+	compare := compareBackups
 	if o.heal {
-		compare, target = compareHealing, "bench-heal"
+		compare = compareHealing
 	}
 	if o.bucket {
 		compare = compareBucket
 	}
-	text, err := compare(ctx, c, o, fmt.Sprintf("`make %s` (`-mib %d`), commit %s; %s; %s; disk %s; load before the run %s.",
-		target, o.mib, host.Commit, host.CPU, host.Kernel, host.Disk, host.Load))
+	if o.disaster {
+		compare = timeDisaster
+	}
+	text, err := compare(ctx, c, o, host.String())
 	if err != nil {
 		return err
 	}
 	return o.Report(stdout, text)
 }
 
-// compareBackups returns the page of results. conditions is its line about the command and the
+// compareBackups returns the page of results. conditions is its text about the command and the
 // machine.
 func compareBackups(ctx context.Context, c *cluster, o options, conditions string) (string, error) {
 	dest := filepath.Join(c.dir, "backup")
 	idle := &run{name: "no backup"}
-	local := &run{name: "local `cask backup`", args: []string{"cask", "backup", c.followerDir, dest}}
-	remote := &run{name: "`backup DIR`", args: []string{"backup", dest, "--addr", c.followerAddr}}
+	local := &run{name: "local `cask backup`", args: []string{"cask", "backup", c.source.Dir, dest}}
+	remote := &run{name: "`backup DIR`", args: []string{"backup", dest, "--addr", c.source.RespAddr}}
 	full := &run{name: "`backup DIR --full-speed`", args: append(slices.Clone(remote.args), "--full-speed")}
 	alone := &run{name: "`backup DIR` without writers", args: remote.args, alone: true}
 	again := &run{name: "`backup DIR` again", args: remote.args, keepDest: true}
-	archive := &run{name: "`backup -` into a pipe", args: []string{"backup", "-", "--addr", c.followerAddr}}
+	archive := &run{name: "`backup -` into a pipe", args: []string{"backup", "-", "--addr", c.source.RespAddr}}
 	runs := []*run{idle, local, full, alone, remote, again, archive}
 	for range o.rounds {
 		for _, r := range runs {
@@ -99,13 +102,13 @@ func compareBackups(ctx context.Context, c *cluster, o options, conditions strin
 
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Backups\n\n%d MiB in values of %d KiB. Three nodes, the backup and %d writers share one machine and one disk; every write is synced. "+
-		"The backup goes through a follower, over loopback without TLS, and the page cache is not dropped. Each writer sets 100 bytes through the Go SDK, and pauses for %v. Means of %d rounds.\n\n",
+		"The backup goes through a follower, over loopback without TLS, and the page cache is not dropped. Each writer sets 100 bytes through the Go SDK, and pauses for %v. Rounds: %d; their mean counts.\n\n",
 		o.mib, valueBytes>>10, writers, writerPause, o.rounds)
 	b.WriteString(conditions + "\n\n")
 	b.WriteString("| | seconds | MiB/s | writes | p50, ms | p99, ms | client's peak, MiB | node's peak, MiB |\n|---|--:|--:|--:|--:|--:|--:|--:|\n")
 	for _, r := range runs {
 		seconds := r.took.Seconds() / float64(o.rounds)
-		speed, memory := fmt.Sprintf("%.0f", float64(o.mib)/seconds), fmt.Sprint(r.clientKiB>>10)
+		speed, memory := fmt.Sprintf("%.0f", float64(o.mib)/seconds), fmt.Sprint(r.clientBytes>>20)
 		if r == idle {
 			speed, memory = "", ""
 		}
@@ -113,7 +116,7 @@ func compareBackups(ctx context.Context, c *cluster, o options, conditions strin
 		if !r.alone {
 			latencies = fmt.Sprintf("%.1f | %.1f", r.quantile(0.5), r.quantile(0.99))
 		}
-		fmt.Fprintf(&b, "| %s | %.2f | %s | %d | %s | %s | %d |\n", r.name, seconds, speed, len(r.writes), latencies, memory, r.nodeKiB>>10)
+		fmt.Fprintf(&b, "| %s | %.2f | %s | %d | %s | %s | %d |\n", r.name, seconds, speed, len(r.writes), latencies, memory, r.nodeBytes>>20)
 	}
 	speed, delay := local.took.Seconds()/full.took.Seconds(), remote.quantile(0.99)/idle.quantile(0.99)
 	fmt.Fprintf(&b, "\nMemory is resident and anonymous, read every %v. The second run into a directory verifies all data, and copies only what is new.\n\n", sampleEvery)
@@ -129,10 +132,10 @@ type run struct {
 	keepDest bool     // the backup of the run before stays
 	alone    bool     // nobody writes meanwhile
 
-	took, cpu          time.Duration // of all rounds
-	stdout             bytes.Buffer  // of the last round, if it is JSON
-	writes             []time.Duration
-	clientKiB, nodeKiB int
+	took, cpu              time.Duration // of all rounds
+	stdout                 bytes.Buffer  // of the last round, if it is JSON
+	writes                 []time.Duration
+	clientBytes, nodeBytes int64
 }
 
 // quantile returns milliseconds. The writes must be sorted.

@@ -44,7 +44,7 @@ const transaction = "transaction of 2 sets"
 
 // generate runs a workload for some time. The clients are dealt to the addresses in turn.
 func generate(ctx context.Context, connect connector, addrs []string, w workload, d time.Duration) (s sample, err error) {
-	value, drivers := strings.Repeat("x", cmp.Or(w.valueBytes, valueBytes)), make(chan driver, w.clients)
+	value, drivers := strings.Repeat("x", valueBytes), make(chan driver, w.clients)
 	for i := range w.clients {
 		c, failed := connect(ctx, addrs[i%len(addrs)], value)
 		if failed != nil {
@@ -57,7 +57,7 @@ func generate(ctx context.Context, connect connector, addrs []string, w workload
 		}
 		drivers <- c
 	}
-	s, err = runClients(w.clients, 0, func(int) ([]time.Duration, error) {
+	s, err = runClients(w.clients, func() ([]time.Duration, error) {
 		c, next, keys := <-drivers, w.chooser(), make([]int, w.pipeline)
 		return during(d, func() error {
 			command := w.command
@@ -78,12 +78,11 @@ func generate(ctx context.Context, connect connector, addrs []string, w workload
 
 // chooser returns a function that picks keys: evenly, or for a mix by Zipf's law.
 func (w workload) chooser() func() int {
-	keys := cmp.Or(w.keys, keyCount)
 	if w.command != "mix" {
-		return func() int { return rand.IntN(keys) }
+		return func() int { return rand.IntN(keyCount) }
 	}
-	zipf := rand.NewZipf(rand.New(rand.NewPCG(rand.Uint64(), 0)), 1.01, 1, uint64(keys-1))
-	return func() int { return int(zipf.Uint64() * 7919 % uint64(keys)) } // hot keys are not neighbors
+	zipf := rand.NewZipf(rand.New(rand.NewPCG(rand.Uint64(), 0)), 1.01, 1, keyCount-1)
+	return func() int { return int(zipf.Uint64() * 7919 % keyCount) } // hot keys are not neighbors
 }
 
 // redisDriver drives raftcask and Redis.
@@ -96,6 +95,11 @@ type redisDriver struct {
 func connectRedis(ctx context.Context, addr, value string) (driver, error) {
 	c, err := dial(ctx, addr)
 	return redisDriver{conn: c, value: value}, err
+}
+
+func connectWaiting(ctx context.Context, addr, value string) (driver, error) {
+	c, err := dial(ctx, addr)
+	return redisDriver{conn: c, value: value, wait: true}, err
 }
 
 func (c redisDriver) request(command string, keys []int) (err error) {
@@ -129,11 +133,19 @@ func (c redisDriver) request(command string, keys []int) (err error) {
 	return nil
 }
 
+// receiveWait reads the reply to WAIT 1.
+func (c *conn) receiveWait() error {
+	replicas, err := c.receive()
+	if err == nil && replicas != "1" && replicas != "2" {
+		err = fmt.Errorf("WAIT 1 counts %s replicas", replicas)
+	}
+	return err
+}
+
 func otherKey(i int) int { return (i + 1 + rand.IntN(keyCount-1)) % keyCount }
 
-// runClients divides the requests among clients that run at the same time. It returns the
-// throughput and the latencies.
-func runClients(clients, requests int, client func(times int) ([]time.Duration, error)) (sample, error) {
+// runClients runs clients at the same time. It returns their throughput and latencies.
+func runClients(clients int, client func() ([]time.Duration, error)) (sample, error) {
 	var mu sync.Mutex
 	var took []time.Duration
 	var errs []error
@@ -141,7 +153,7 @@ func runClients(clients, requests int, client func(times int) ([]time.Duration, 
 	begin := time.Now()
 	for range clients {
 		running.Go(func() {
-			own, err := client(requests / clients)
+			own, err := client()
 			mu.Lock()
 			defer mu.Unlock()
 			took, errs = append(took, own...), append(errs, err)
@@ -157,20 +169,7 @@ func runClients(clients, requests int, client func(times int) ([]time.Duration, 
 	return sample{opsPerSecond: float64(len(took)) / seconds, p50Ms: at(0.5), p99Ms: at(0.99)}, nil
 }
 
-// clock makes requests one after another, and returns how long each took.
-func clock(times int, request func() error) ([]time.Duration, error) {
-	took := make([]time.Duration, times)
-	for i := range took {
-		begin := time.Now()
-		if err := request(); err != nil {
-			return nil, err
-		}
-		took[i] = time.Since(begin)
-	}
-	return took, nil
-}
-
-// during is like clock, but goes on for a time.
+// during makes requests one after another for a time, and returns how long each took.
 func during(d time.Duration, request func() error) (took []time.Duration, err error) {
 	for first, begin := time.Now(), time.Now(); err == nil && (len(took) == 0 || begin.Sub(first) < d); {
 		err = request()

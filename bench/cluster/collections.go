@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"path/filepath"
 	"strconv"
 	"strings"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
 // collection is one type under load.
@@ -74,50 +74,46 @@ func growStream(ctx context.Context, addr string, from, to int) error {
 
 // measureCollections measures the five types beside one Redis that syncs every write.
 func measureCollections(ctx context.Context, o options, w io.Writer) error {
-	heading(ctx, o, w, "Collections beside Redis", "collections")
+	heading(ctx, o, w, "Collections beside Redis")
 	if err := besideValkey(ctx, o, collectionTrials(ctx, o), w); err != nil {
 		return err
 	}
 	fmt.Fprintf(w, "- %s; one node, `appendfsync always`. One load generator drives both.\n\n", machine.Output(ctx, "redis-server", "--version"))
-	return withCluster(ctx, o, func(ours *raftcaskServer, leader string) (err error) {
-		redis, err := startRedis(ctx, filepath.Join(ours.dir, "..", "redis"), o.port+200)
-		if err != nil {
+	return withRedis(ctx, o, func(ours *testbed.Cluster, redis *testbed.Node) error {
+		// Memory comes first, while the servers have held no other data.
+		if err := backlog(ctx, o, ours.Leader, redis, w); err != nil {
 			return err
 		}
-		err = besideRedis(ctx, o, leader, redis.addr, w)
-		if err == nil {
-			err = popDelay(ctx, leader, follower(ours.addrs, leader), w)
-		}
-		if err == nil {
-			err = backlog(ctx, o, ours, leader, redis, w)
-		}
-		if err = errors.Join(err, redis.stop()); err != nil {
+		if err := popDelay(ctx, ours.Leader.Addr(), ours.Followers()[0].Addr(), w); err != nil {
 			return err
 		}
-		return growth(ctx, o, leader, w)
+		fmt.Fprint(w, "\n| requests a second, 64 clients | members | raftcask | Redis | × Redis |\n|---|---:|---:|---:|---:|\n")
+		for _, c := range collections {
+			if err := c.compare(ctx, o, ours.Leader.Addr(), redis.Addr(), w); err != nil {
+				return fmt.Errorf("%s: %w", c.key, err)
+			}
+		}
+		return nil
 	})
 }
 
-func besideRedis(ctx context.Context, o options, ours, redis string, w io.Writer) error {
-	members, value := o.large/100, strings.Repeat("x", valueBytes)
-	set := func() []string { return []string{"SET", key(rand.IntN(members)), value} }
-	fmt.Fprintf(w, "Requests a second at %d members. The last column divides by the same ratio of SET, measured in the same rounds.\n\n", members)
-	fmt.Fprintf(w, "| | clients | raftcask | Redis | ratio | to SET's ratio |\n|---|---:|---:|---:|---:|---:|\n")
-	for _, c := range collections {
-		if err := errors.Join(c.grow(ctx, ours, 0, members), c.grow(ctx, redis, 0, members)); err != nil {
-			return fmt.Errorf("%s: %w", c.key, err)
+// compare writes a row for a small collection, and one for a large collection.
+func (c collection) compare(ctx context.Context, o options, ours, redis string, w io.Writer) error {
+	loaded := 0
+	for _, members := range []int{o.large / 100, o.large} {
+		if err := errors.Join(c.grow(ctx, ours, loaded, members), c.grow(ctx, redis, loaded, members)); err != nil {
+			return err
 		}
-		for _, clients := range []int{1, 64} {
-			at := func(addr string, next func() []string) func() (float64, error) {
-				return func() (float64, error) { return commandRate(ctx, addr, clients, o.round, next) }
-			}
-			next := func() []string { return c.next(members) }
-			r, err := inTurn(o.rounds, at(ours, next), at(redis, next), at(ours, set), at(redis, set))
-			if err != nil {
-				return fmt.Errorf("%s: %w", c.key, err)
-			}
-			fmt.Fprintf(w, "| %s: %s | %d | %.0f | %.0f | %.2f | **%.2f** |\n", c.key, c.about, clients, r[0], r[1], r[0]/r[1], r[0]/r[1]/(r[2]/r[3]))
+		loaded = members
+		next := func() []string { return c.next(members) }
+		at := func(addr string) func() (float64, error) {
+			return func() (float64, error) { return commandRate(ctx, addr, 64, o.round, next) }
 		}
+		r, err := inTurn(o.rounds, at(ours), at(redis))
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(w, "| %s: %s | %d | %.0f | %.0f | **%.2f** |\n", c.key, c.about, members, r[0], r[1], r[0]/r[1])
 	}
 	return errors.Join(flush(ctx, ours), flush(ctx, redis))
 }
@@ -150,57 +146,18 @@ func popDelay(ctx context.Context, leader, follower string, w io.Writer) error {
 }
 
 // backlog compares the memory for a long list.
-func backlog(ctx context.Context, o options, ours *raftcaskServer, leader string, redis *server, w io.Writer) error {
-	pid, err := ours.pid(leader)
-	if err != nil {
-		return err
-	}
+func backlog(ctx context.Context, o options, leader, redis *testbed.Node, w io.Writer) error {
 	var bytes []float64
-	for _, s := range []struct {
-		addr string
-		pid  int
-	}{{leader, pid}, {redis.addr, redis.PID()}} {
-		if err := collections[0].grow(ctx, s.addr, 0, o.large); err != nil {
+	for _, n := range []*testbed.Node{leader, redis} {
+		if err := collections[0].grow(ctx, n.Addr(), 0, o.large); err != nil {
 			return err
 		}
-		n, err := anonymousBytes(s.pid)
-		if err = errors.Join(err, flush(ctx, s.addr)); err != nil {
+		bytes = append(bytes, float64(machine.MemoryBytes(n.PID())))
+		if err := flush(ctx, n.Addr()); err != nil {
 			return err
 		}
-		bytes = append(bytes, n)
 	}
-	fmt.Fprintf(w, "\nA list of %d jobs of 300 bytes: the leader has %.0f MB of memory (`RssAnon`), Redis %.0f MB; the ratio is %.2f.\n",
+	fmt.Fprintf(w, "A list of %d jobs of 300 bytes: the leader has %.0f MB of memory (`RssAnon`), Redis %.0f MB; the ratio is %.2f.\n",
 		o.large, bytes[0]/1e6, bytes[1]/1e6, bytes[0]/bytes[1])
-	return nil
-}
-
-// growth compares the rates at two sizes. It divides each by that of SET in the same rounds,
-// because minutes pass in between.
-func growth(ctx context.Context, o options, leader string, w io.Writer) error {
-	small := o.large / 10
-	fmt.Fprintf(w, "\nRequests a second with 64 clients, by size. The last column divides each by the rate of SET in the same rounds first.\n\n")
-	fmt.Fprintf(w, "| | %d members | %d members | ratio | corrected |\n|---|---:|---:|---:|---:|\n", small, o.large)
-	for _, c := range collections {
-		var rates [][]float64
-		for _, size := range [][2]int{{0, small}, {small, o.large}} {
-			if err := c.grow(ctx, leader, size[0], size[1]); err != nil {
-				return fmt.Errorf("%s: %w", c.key, err)
-			}
-			r, err := inTurn(o.rounds, func() (float64, error) {
-				return commandRate(ctx, leader, 64, o.round, func() []string { return c.next(size[1]) })
-			}, func() (float64, error) {
-				return commandRate(ctx, leader, 64, o.round, func() []string { return []string{"SET", key(rand.IntN(1000)), job} })
-			})
-			if err != nil {
-				return fmt.Errorf("%s: %w", c.key, err)
-			}
-			rates = append(rates, r)
-		}
-		ratio := rates[1][0] / rates[0][0]
-		fmt.Fprintf(w, "| %s | %.0f | %.0f | %.2f | %.2f |\n", c.key, rates[0][0], rates[1][0], ratio, ratio*rates[0][1]/rates[1][1])
-		if err := flush(ctx, leader); err != nil {
-			return err
-		}
-	}
 	return nil
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -22,9 +21,8 @@ type workload struct {
 	clients  int
 	pipeline int
 
-	readPercent      int   // of a mix
-	at               nodes // where the clients connect
-	keys, valueBytes int   // 0: keyCount and valueBytes
+	readPercent int   // of a mix
+	at          nodes // where the clients connect
 }
 
 // nodes names some nodes of a cluster.
@@ -36,14 +34,14 @@ const (
 	atAll      nodes = ", spread over the nodes"
 )
 
-func (n nodes) of(all []string, leader string) []string {
+func (n nodes) of(c *testbed.Cluster) []string {
 	switch n {
 	case atFollower:
-		return []string{follower(all, leader)}
+		return []string{c.Followers()[0].Addr()}
 	case atAll:
-		return all
+		return c.Addrs()
 	}
-	return []string{leader}
+	return []string{c.Leader.Addr()}
 }
 
 // plain returns a workload for each number of clients.
@@ -99,7 +97,7 @@ func (w workload) isUnknownTo(ctx context.Context, s system, addr string) bool {
 type part struct {
 	note      string        // what is special about this part
 	syncDelay time.Duration // added to each sync
-	settings  []string      // environment variables for raftcask
+	flags     []string      // of raftcask
 	workloads []workload
 }
 
@@ -114,7 +112,7 @@ func parts(o options) []part {
 	sets, gets := plain("set", 1, 16, 64, 256), plain("get", 1, 16, 64, 256)
 	list := []part{
 		{workloads: slices.Concat(sets, gets, others, plain(transaction, 64), plain("eval", 64))},
-		{note: "raftcask with leases", settings: []string{"RAFTCASK_READ_LEASE=true"}, workloads: gets},
+		{note: "raftcask with leases", flags: []string{"--read-lease"}, workloads: gets},
 	}
 	if o.syncDelay > 0 { // the last part, because SlowSyncs cannot be undone
 		list = append(list, part{note: fmt.Sprintf("each sync %v longer", o.syncDelay), syncDelay: o.syncDelay, workloads: sets})
@@ -164,34 +162,28 @@ func compare(ctx context.Context, o options, stdout io.Writer) error {
 
 // runPart starts all systems, measures them in turn, and stops them.
 func runPart(ctx context.Context, o options, p part, systems []system, first bool, stdout io.Writer) (results []result, err error) {
-	var servers []running
-	var leaders []string
+	var servers []*testbed.Cluster
 	defer func() {
 		for _, s := range servers {
-			err = errors.Join(err, s.stop())
+			s.Close()
 		}
 	}()
 	for _, s := range systems {
-		server, err := s.start(ctx, p.settings)
+		server, err := s.start(ctx, p.flags...)
 		if err != nil {
 			return nil, err
 		}
 		servers = append(servers, server)
-		leader, err := server.leader(ctx)
-		if err != nil {
-			return nil, err
-		}
-		leaders = append(leaders, leader)
 		prepare := s.verify
 		if first {
 			prepare = s.load
 		}
-		if err := prepare(ctx, leader); err != nil {
+		if err := prepare(ctx, server.Leader.Addr()); err != nil {
 			return nil, fmt.Errorf("before the run, %s: %w", s.name, err)
 		}
 	}
 	for _, w := range p.workloads {
-		r, err := measure(ctx, o, w, systems, servers, leaders)
+		r, err := measure(ctx, o, w, systems, servers)
 		if err != nil {
 			return nil, err
 		}
@@ -199,12 +191,13 @@ func runPart(ctx context.Context, o options, p part, systems []system, first boo
 		results = append(results, r)
 	}
 	for i, s := range systems {
-		after, err := servers[i].leader(ctx)
-		if err != nil {
+		before := servers[i].Leader.Addr()
+		if err := servers[i].AwaitReady(ctx); err != nil {
 			return nil, err
 		}
-		if after != leaders[i] {
-			return nil, fmt.Errorf("the leader of %s moved from %s to %s: part of the run measured forwarding; run it again", s.name, leaders[i], after)
+		after := servers[i].Leader.Addr()
+		if after != before {
+			return nil, fmt.Errorf("the leader of %s moved from %s to %s: part of the run measured forwarding; run it again", s.name, before, after)
 		}
 		if err := s.verify(ctx, after); err != nil {
 			return nil, fmt.Errorf("after the run, %s: %w", s.name, err)
@@ -214,14 +207,14 @@ func runPart(ctx context.Context, o options, p part, systems []system, first boo
 }
 
 // measure runs a workload. The systems take turns in each round.
-func measure(ctx context.Context, o options, w workload, systems []system, servers []running, leaders []string) (result, error) {
+func measure(ctx context.Context, o options, w workload, systems []system, servers []*testbed.Cluster) (result, error) {
 	r := result{w, make([][]sample, len(systems))}
 	for range o.rounds {
 		for i, s := range systems {
-			if w.isUnknownTo(ctx, s, leaders[i]) {
+			if w.isUnknownTo(ctx, s, servers[i].Leader.Addr()) {
 				continue
 			}
-			sample, err := measureOnce(ctx, s.connect, servers[i], leaders[i], w, o.round)
+			sample, err := measureOnce(ctx, s.connect, servers[i], w, o.round)
 			if err != nil {
 				return r, fmt.Errorf("%s, %s: %w", s.name, w, err)
 			}
@@ -233,20 +226,10 @@ func measure(ctx context.Context, o options, w workload, systems []system, serve
 
 // measureOnce is generate, and also measures the leader's processor time. That includes the time
 // for accepting the connections.
-func measureOnce(ctx context.Context, connect connector, server running, leader string, w workload, d time.Duration) (sample, error) {
-	pid, err := server.pid(leader)
-	if err != nil {
-		return sample{}, err
-	}
-	before, err := processorTime(pid)
-	if err != nil {
-		return sample{}, err
-	}
-	s, err := generate(ctx, connect, w.at.of(server.addresses(), leader), w, d)
-	if err != nil {
-		return sample{}, err
-	}
-	after, err := processorTime(pid)
+func measureOnce(ctx context.Context, connect connector, c *testbed.Cluster, w workload, d time.Duration) (sample, error) {
+	before := machine.ProcessorTime(c.Leader.PID())
+	s, err := generate(ctx, connect, w.at.of(c), w, d)
+	after := machine.ProcessorTime(c.Leader.PID())
 	s.leaderMicros = (after - before).Seconds() * 1e6 / (s.opsPerSecond * d.Seconds())
 	return s, err
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -48,7 +47,7 @@ var distanceRows = []distanceRow{
 
 // measureDistance measures latencies with a delay between the nodes, beside etcd.
 func measureDistance(ctx context.Context, o options, w io.Writer) error {
-	heading(ctx, o, w, "Nodes that are far apart", "distance")
+	heading(ctx, o, w, "Nodes that are far apart")
 	fmt.Fprintf(w, "- %s. Both systems have three nodes, and get their requests from etcd's client, beside a node.\n", machine.Output(ctx, o.etcd, "--version"))
 	fmt.Fprintf(w, "- A relay delays what the nodes send each other, and its timers add up to a millisecond each way. Independent requests arrive at %d a second.\n", independentRate)
 	fmt.Fprintln(w, "- Reads are linearizable. The floor is one round trip, and two for a write through a follower.")
@@ -62,12 +61,12 @@ func measureDistance(ctx context.Context, o options, w io.Writer) error {
 
 func measureAtTrip(ctx context.Context, o options, dir string, trip time.Duration, w io.Writer) (err error) {
 	link := testbed.Link{Trip: trip}
-	ours, err := testbed.StartRaftcask(o.raftcask, filepath.Join(dir, "raftcask"), o.port, link)
+	ours, err := testbed.Start(ctx, testbed.Options{Bin: o.raftcask, Dir: filepath.Join(dir, "raftcask"), Port: o.port, Link: link})
 	if err != nil {
 		return err
 	}
 	defer ours.Close()
-	theirs, err := testbed.StartEtcd(o.etcd, filepath.Join(dir, "etcd"), o.port+100, link)
+	theirs, err := testbed.Start(ctx, testbed.Options{System: testbed.Etcd, Bin: o.etcd, Dir: filepath.Join(dir, "etcd"), Port: o.port + testbed.Ports, Link: link})
 	if err != nil {
 		return err
 	}
@@ -151,29 +150,23 @@ func (r distanceRow) median(ctx context.Context, c farCluster, length time.Durat
 // farCluster has a client at the leader, and one at a follower.
 type farCluster struct{ leader, follower *etcd.Client }
 
-// dialFar waits until each node takes writes, and writes the key that the reads ask for. The
-// caller must close the result, also after an error.
+// dialFar writes the key that the reads ask for, through both clients. The caller must close the
+// result, also after an error.
 func dialFar(ctx context.Context, nodes *testbed.Cluster) (c farCluster, err error) {
-	err = nodes.Nodes[0].Await(ctx, readyTimeout, func() error {
-		c.close()
-		leader, err := testbed.Leader(ctx, nodes.EtcdAddrs())
-		if err != nil {
-			return err
-		}
-		var errs [4]error
-		c.leader, errs[0] = testbed.DialEtcd(leader)
-		c.follower, errs[1] = testbed.DialEtcd(follower(nodes.EtcdAddrs(), leader))
-		for i, client := range []*etcd.Client{c.leader, c.follower} {
-			if client != nil {
-				ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-				_, errs[2+i] = client.Put(ctx, key(distanceKeys), strings.Repeat("x", valueBytes))
-				cancel()
-			}
-		}
-		return errors.Join(errs[:]...)
-	})
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	c.leader, err = testbed.DialEtcd(nodes.Leader.EtcdAddr)
 	if err != nil {
 		return c, err
+	}
+	c.follower, err = testbed.DialEtcd(nodes.Followers()[0].EtcdAddr)
+	if err != nil {
+		return c, err
+	}
+	for _, client := range []*etcd.Client{c.leader, c.follower} {
+		if _, err := client.Put(ctx, key(distanceKeys), strings.Repeat("x", valueBytes)); err != nil {
+			return c, err
+		}
 	}
 	time.Sleep(2 * time.Second) // raftcask's nodes measure their round trips once a second
 	return c, nil

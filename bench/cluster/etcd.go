@@ -2,12 +2,7 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os/exec"
-	"path/filepath"
-	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -15,63 +10,6 @@ import (
 
 	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
-
-// etcdServer is a cluster of three etcd processes.
-type etcdServer struct {
-	nodes []*server
-}
-
-// startEtcd runs three nodes with etcd's default settings.
-func startEtcd(ctx context.Context, bin, dir string, port int) (*etcdServer, error) {
-	return startEtcdNodes(ctx, dir, 3, port, func(args ...string) *exec.Cmd { return exec.Command(bin, args...) })
-}
-
-// startEtcdNodes runs n nodes. They listen for clients from port on, and for each other from
-// port+10 on.
-func startEtcdNodes(ctx context.Context, dir string, n, port int, command func(args ...string) *exec.Cmd) (*etcdServer, error) {
-	if err := errors.Join(testbed.WantFree(port, n), testbed.WantFree(port+10, n)); err != nil {
-		return nil, err
-	}
-	peers := make([]string, n)
-	for i := range n {
-		peers[i] = testbed.Loopback(port + 10 + i)
-	}
-	e := &etcdServer{}
-	for i := range n {
-		own := filepath.Join(dir, "e"+strconv.Itoa(i+1))
-		s, err := start(own, command(testbed.EtcdArgs(own, i, testbed.Loopback(port+i), peers[i], peers)...))
-		if err != nil {
-			return nil, errors.Join(err, e.stop())
-		}
-		s.addr = testbed.Loopback(port + i)
-		e.nodes = append(e.nodes, s)
-	}
-	for _, s := range e.nodes {
-		err := s.await(ctx, "etcd", func() bool { _, err := e.leader(ctx); return err == nil })
-		if err != nil {
-			return nil, errors.Join(err, e.stop())
-		}
-	}
-	return e, nil
-}
-
-func (e *etcdServer) addresses() (addrs []string) {
-	for _, s := range e.nodes {
-		addrs = append(addrs, s.addr)
-	}
-	return addrs
-}
-
-func (e *etcdServer) pid(addr string) (int, error) {
-	return e.nodes[slices.Index(e.addresses(), addr)].pid(addr)
-}
-
-func (e *etcdServer) stop() error { return stopAll(e.nodes) }
-
-// leader returns the client address of the node that leads.
-func (e *etcdServer) leader(ctx context.Context) (string, error) {
-	return testbed.Leader(ctx, e.addresses())
-}
 
 func loadEtcd(ctx context.Context, addr string) error {
 	c, err := testbed.DialEtcd(addr)

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os/exec"
@@ -33,22 +32,22 @@ type trial struct {
 // measureJobs measures job queues beside one Redis that syncs every write, and beside an earlier
 // build if there is one.
 func measureJobs(ctx context.Context, o options, w io.Writer) error {
-	heading(ctx, o, w, "Jobs beside Redis", "jobs")
+	heading(ctx, o, w, "Jobs beside Redis")
 	if err := besideValkey(ctx, o, scriptTrials(ctx, o, 64), w); err != nil {
 		return err
 	}
 	return inDirectory(o, func(dir string) error {
 		list := []system{raftcaskSystem(ctx, "raftcask", o.raftcask, dir, o.port)}
 		if o.before != "" {
-			list = append(list, raftcaskSystem(ctx, "before", o.before, dir, o.port+10))
+			list = append(list, raftcaskSystem(ctx, "before", o.before, dir, o.port+testbed.Ports))
 		}
 		if _, err := exec.LookPath("redis-server"); err != nil {
 			return fmt.Errorf("%w (make bench-jobs installs it)", err)
 		}
-		list = append(list, redisSystem(ctx, dir, o.port+20))
+		list = append(list, redisSystem(ctx, dir, o.port+2*testbed.Ports))
 		describeJobs(w, list)
 
-		fast := slices.Concat(scriptTrials(ctx, o, 1, 16, 64), []trial{asynqTrial(ctx, o)}, independentTrials(ctx, o), loopTrials(ctx))
+		fast := slices.Concat(scriptTrials(ctx, o, 1, 16, 64), []trial{asynqTrial(ctx, o)}, independentTrials(ctx, o))
 		if err := runTrials(ctx, o, list, fast, "", w); err != nil || o.syncDelay == 0 {
 			return err
 		}
@@ -65,7 +64,6 @@ func describeJobs(w io.Writer, list []system) {
 	fmt.Fprint(w, "- A job is added, taken and finished by three scripts with 13 commands in all. After each round, every job must be finished once, or still wait.\n"+
 		"- Independent requests arrive at random, whether or not earlier ones have been answered, at half the rate that the slowest system reaches with 64 clients. "+
 		"A latency counts from the planned arrival.\n"+
-		"- In a loop of Lua, the fastest of 40 scripts counts, less the time of a script with one step.\n"+
 		"- A ratio is the median of the ratios of the rounds.\n\n")
 	beginTable(w, list)
 }
@@ -89,26 +87,25 @@ func beginTable(w io.Writer, list []system) {
 }
 
 // runTrials starts all systems, runs the trials that the options select, and stops the systems.
-func runTrials(ctx context.Context, o options, list []system, trials []trial, suffix string, w io.Writer) (err error) {
+func runTrials(ctx context.Context, o options, list []system, trials []trial, suffix string, w io.Writer) error {
 	trials = slices.DeleteFunc(trials, func(t trial) bool { return !o.selects(t.name + suffix) })
 	if len(trials) == 0 {
 		return nil
 	}
 	var all []contender
+	var clusters []*testbed.Cluster
+	defer func() {
+		for _, c := range clusters {
+			c.Close()
+		}
+	}()
 	for _, s := range list {
-		server, failed := s.start(ctx, nil)
-		if failed != nil {
-			return failed
-		}
-		defer func() { err = errors.Join(err, server.stop()) }() //nolint:revive // all are needed until the end
-		c := contender{name: s.name, waits: s.name == waitingValkey}
-		if c.addr, err = server.leader(ctx); err != nil {
+		c, err := s.start(ctx)
+		if err != nil {
 			return err
 		}
-		if c.pid, err = server.pid(c.addr); err != nil {
-			return err
-		}
-		all = append(all, c)
+		clusters = append(clusters, c)
+		all = append(all, contender{name: s.name, addr: c.Leader.Addr(), pid: c.Leader.PID(), waits: s.name == waitingValkey})
 	}
 	for _, t := range trials {
 		figures, err := t.takeTurns(all, o.rounds)
@@ -117,6 +114,11 @@ func runTrials(ctx context.Context, o options, list []system, trials []trial, su
 		}
 		for i, unit := range t.units {
 			fmt.Fprintf(w, "| %s%s | %s | %s |\n", t.name, suffix, unit, strings.Join(cells(figures[i]), " | "))
+		}
+	}
+	for _, c := range clusters { // a dead follower would have left more processor time to the others
+		if err := c.AwaitReady(ctx); err != nil {
+			return err
 		}
 	}
 	return nil

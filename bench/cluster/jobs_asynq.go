@@ -38,12 +38,16 @@ func asynqTrial(ctx context.Context, o options) trial {
 func addAsynqJobs(ctx context.Context, addr, name string, jobs int) (float64, error) {
 	client := asynq.NewClient(asynq.RedisClientOpt{Addr: addr, PoolSize: asynqWorkers})
 	var added atomic.Int64
-	s, err := runClients(asynqWorkers, jobs, func(times int) ([]time.Duration, error) {
-		return clock(times, func() error {
+	s, err := runClients(asynqWorkers, func() (took []time.Duration, err error) {
+		for range jobs / asynqWorkers {
+			began := time.Now()
 			task := asynq.NewTask(strconv.FormatInt(added.Add(1)-1, 10), []byte(job[:100]))
-			_, err := client.EnqueueContext(ctx, task, asynq.Queue(name))
-			return err
-		})
+			if _, err := client.EnqueueContext(ctx, task, asynq.Queue(name)); err != nil {
+				return nil, err
+			}
+			took = append(took, time.Since(began))
+		}
+		return took, nil
 	})
 	return s.opsPerSecond, errors.Join(err, client.Close())
 }

@@ -68,7 +68,7 @@ func atRate(ctx context.Context, addr string, perSecond float64, d time.Duration
 	}
 	arrivals := make(chan time.Time, max(1, int(perSecond*d.Seconds())))
 	go arrive(arrivals, perSecond)
-	return runClients(independentClients, 0, func(int) (took []time.Duration, err error) {
+	return runClients(independentClients, func() (took []time.Duration, err error) {
 		c := <-conns
 		for planned := range arrivals {
 			if err := request(c); err != nil {

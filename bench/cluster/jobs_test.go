@@ -6,26 +6,26 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
-func testRedis(t *testing.T) *server {
+func testRedis(t *testing.T) *testbed.Cluster {
 	t.Helper()
-	redis, err := startRedis(t.Context(), t.TempDir(), freePort(t), "--appendfsync", "no")
+	setup := redisSystem(t.Context(), t.TempDir(), freePort(t)).setup
+	setup.Flags = []string{"--appendfsync", "no"}
+	redis, err := testbed.Start(t.Context(), setup)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("%v (make deps installs Redis)", err)
 	}
-	t.Cleanup(func() {
-		if err := redis.stop(); err != nil {
-			t.Error(err)
-		}
-	})
+	t.Cleanup(redis.Close)
 	return redis
 }
 
 func TestEachTrialOfJobsHasAFigureForEachUnit(t *testing.T) {
-	ctx, redis, o := t.Context(), testRedis(t), options{round: 20 * time.Millisecond}
-	all := []contender{{name: "Redis", addr: redis.addr, pid: redis.PID()}}
-	for _, trial := range slices.Concat(scriptTrials(ctx, o, 4), []trial{asynqTrial(ctx, o)}, independentTrials(ctx, o), loopTrials(ctx)) {
+	ctx, redis, o := t.Context(), testRedis(t).Leader, options{round: 20 * time.Millisecond}
+	all := []contender{{name: "Redis", addr: redis.Addr(), pid: redis.PID()}}
+	for _, trial := range slices.Concat(scriptTrials(ctx, o, 4), []trial{asynqTrial(ctx, o)}, independentTrials(ctx, o)) {
 		figures, err := trial.takeTurns(all, 1)
 		if err != nil {
 			t.Fatalf("%s: %v", trial.name, err)
@@ -39,7 +39,7 @@ func TestEachTrialOfJobsHasAFigureForEachUnit(t *testing.T) {
 }
 
 func TestLostJobIsNoticed(t *testing.T) {
-	c, err := dial(context.Background(), testRedis(t).addr)
+	c, err := dial(context.Background(), testRedis(t).Leader.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,13 +6,9 @@
 //	cd bench && go run ./cluster -sync-delay 5ms   # on slower disks
 //	cd bench && go run ./cluster -only 'SET, 16 '  # only the rows that match
 //	make bench-jobs                                # job queues beside Redis
-//	make bench-greedy                              # small writes beside ten greedy clients
-//	make bench-sdk                                 # the Go SDK beside go-redis
-//	make bench-coordination                        # watches, ranges and leases beside etcd
 //	make bench-collections                         # the five types beside Redis
 //	make bench-collections VALKEY=/path/to/server  # also beside a Valkey that waits for two disks
-//	make bench-containers                          # more nodes, more clusters, little memory
-//	make bench-http                                # the HTTP API beside the Redis port
+//	make bench-long                                # small writes beside one long command
 //	make bench-distance                            # nodes that are far apart, beside etcd
 //
 // All systems run on loopback at the same time, with the same keys. They are measured in turn,
@@ -38,6 +34,7 @@ import (
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/bench/internal/program"
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
 const (
@@ -53,7 +50,7 @@ type options struct {
 	valkey    string         // path of Valkey's server; empty: no rows beside it
 	dir       string         // parent of the data directories; decides which disk is measured
 	out       string         // result file; empty: only print
-	port      int            // first port of raftcask; other systems add 100 and 200
+	port      int            // first port of raftcask; the other systems listen above it
 	rounds    int            // rounds per workload and system
 	round     time.Duration  // intended length of one round
 	syncDelay time.Duration  // added to each sync in the part with slow disks
@@ -70,27 +67,13 @@ type benchmark struct {
 }
 
 var benchmarks = []benchmark{
-	{"greedy", "small writes beside ten greedy clients", measureGreed},
-	{"long", "only the second part of -greedy, a SET beside one long command,", measureLong},
-	{"crowds", "only the third part of -greedy, one write that wakes 10,000 clients,", measureCrowds},
-	{"sdk", "the Go SDK beside go-redis", compareLibraries},
-	{"coordination", "watches, ranges and leases beside etcd", measureCoordination},
+	{"long", "small writes beside one long command", measureLong},
 	{"collections", "collections beside Redis", measureCollections},
-	{"fields", "fields that expire, and functions,", measureFields},
 	{"jobs", "job queues beside Redis", measureJobs},
-	{"waitaof", "only the rows of -collections and -jobs beside -valkey,", measureWaitAOF},
-	{"costs", "the leader's processor time for single commands, beside -before,", measureCosts},
-	{"containers", "growth with nodes and with clusters, and data larger than the memory,", measureContainers},
-	{"http", "the HTTP API beside the Redis port", measureHTTP},
 	{"distance", "nodes that are far apart, beside etcd,", measureDistance},
 }
 
-func main() {
-	if len(os.Args) > 2 && os.Args[1] == greedyProcess {
-		runGreeds(os.Args[2], os.Args[3:])
-	}
-	os.Exit(run(os.Args[1:], os.Stdout, os.Stderr))
-}
+func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
 
 func run(args []string, stdout, stderr io.Writer) int {
 	return program.Run(args, stdout, stderr, parse, func(ctx context.Context, o options, stdout io.Writer) error {
@@ -139,15 +122,15 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs.IntVar(&o.port, "port", 17379, "first port of raftcask; the other systems listen above it")
 	fs.IntVar(&o.rounds, "rounds", 3, "rounds per workload and system; the median counts")
 	fs.DurationVar(&o.syncDelay, "sync-delay", 2*time.Millisecond, "measure writes again with this delay added to each sync; 0: skip this part")
-	fs.IntVar(&o.large, "large", 10_000_000, "keys or members in the parts that measure size; a multiple of 100,000")
-	fs.Func("only", "measure only the rows of the comparison, of -jobs, -waitaof, -costs, -long or -distance, or the parts of -containers, whose name matches this `regexp`; no result file unless -out names one", func(s string) (err error) {
+	fs.IntVar(&o.large, "large", 1_000_000, "keys or members in the parts that measure size; a multiple of 100,000")
+	fs.Func("only", "measure only the rows of the comparison, of -jobs, -long or -distance, whose name matches this `regexp`; no result file unless -out names one", func(s string) (err error) {
 		o.only, err = regexp.Compile(s)
 		return err
 	})
 	for _, b := range benchmarks {
 		fs.BoolFunc(b.name, "measure "+b.about+" instead", func(string) error { o.chosen = &b; return nil })
 	}
-	seconds := fs.Float64("seconds", 1, "aimed length of a round")
+	seconds := fs.Float64("seconds", 0.7, "aimed length of a round")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
@@ -160,7 +143,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 		return o, errors.New("bad arguments")
 	}
 	o.round = time.Duration(*seconds * float64(time.Second))
-	// Make the paths absolute, because the servers run in other directories.
+	// Make the paths absolute, so that no program is looked up in PATH.
 	for _, path := range []*string{&o.raftcask, &o.before, &o.valkey, &o.dir} {
 		if *path == "" {
 			continue
@@ -187,19 +170,22 @@ func inDirectory(o options, work func(dir string) error) (err error) {
 	return work(dir)
 }
 
-// withCluster starts a raftcask cluster and no other system, calls the function work, and then
-// stops the cluster.
-func withCluster(ctx context.Context, o options, work func(cluster *raftcaskServer, leader string) error) error {
-	return inDirectory(o, func(dir string) (err error) {
-		cluster, err := startRaftcask(ctx, o.raftcask, dir, o.port)
+// withRedis calls work while a new cluster of raftcask and a new Redis run.
+func withRedis(ctx context.Context, o options, work func(ours *testbed.Cluster, redis *testbed.Node) error) error {
+	return inDirectory(o, func(dir string) error {
+		ours, err := raftcaskSystem(ctx, "raftcask", o.raftcask, dir, o.port).start(ctx)
 		if err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, cluster.stop()) }()
-		leader, err := cluster.leader(ctx)
+		defer ours.Close()
+		redis, err := redisSystem(ctx, dir, o.port+testbed.Ports).start(ctx)
 		if err != nil {
 			return err
 		}
-		return work(cluster, leader)
+		defer redis.Close()
+		if err := work(ours, redis.Leader); err != nil {
+			return err
+		}
+		return ours.AwaitReady(ctx) // fails if a node has died meanwhile
 	})
 }

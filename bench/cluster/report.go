@@ -48,14 +48,12 @@ func (r *report) markdown() string {
 	r.table(&b, " requests/s", append(names, ratios...), throughput)
 
 	fmt.Fprintf(&b, "\nHow it was measured:\n\n")
-	fmt.Fprintf(&b, "- Command: `make bench-compare` (`cluster -rounds %d -seconds %v -sync-delay %v`). All systems run at the same time and are measured\n  in turn; the median of the rounds counts, with its latencies.\n",
-		r.options.rounds, r.options.round.Seconds(), r.options.syncDelay)
+	fmt.Fprintf(&b, "%v\n- All systems run at the same time and are measured in turn. The median of %d rounds of %v counts, with its latencies.\n",
+		r.machine, r.options.rounds, r.options.round)
 	fmt.Fprintf(&b, "- %d keys of 16 bytes, values of %d bytes. Requests go to the leader unless a row says otherwise, reads are linearizable, and writes are synced before the answer.\n", keyCount, valueBytes)
 	for _, s := range r.systems {
 		fmt.Fprintf(&b, "- %s: %s.\n", s.name, s.about)
 	}
-	fmt.Fprintf(&b, "- Machine: %d cores (%s), %s; all servers and the load generator share it; load average before: %s.\n",
-		runtime.NumCPU(), r.machine.CPU, r.machine.Kernel, r.machine.Load)
 	fmt.Fprintf(&b, "- Disk: %s.", r.machine.Disk)
 	for i, p := range r.parts {
 		if i > 0 && p.syncDelay == 0 {

@@ -5,23 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"runtime"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
 )
 
 // heading begins a report.
-func heading(ctx context.Context, o options, w io.Writer, title, flag string) {
-	about := machine.Describe(ctx, o.dir)
-	fmt.Fprintf(w, "# %s\n\n- Command: `cluster -%s -rounds %d -seconds %v -large %d`. The systems take turns, and the median round counts.\n",
-		title, flag, o.rounds, o.round.Seconds(), o.large)
-	fmt.Fprintf(w, "- raftcask: commit %s. All servers and the load generator share %d cores.\n", about.Commit, runtime.NumCPU())
-	fmt.Fprintf(w, "- Machine: %s, %s, %s; load average before: %s.\n", about.CPU, about.Kernel, about.Disk, about.Load)
+func heading(ctx context.Context, o options, w io.Writer, title string) {
+	fmt.Fprintf(w, "# %s\n\n%v\n- All servers and the load generator share the machine. The systems take turns, and the median of %d rounds of %v counts.\n",
+		title, machine.Describe(ctx, o.dir), o.rounds, o.round)
 }
 
 // inTurn takes each measurement once in each round, and returns the median of each.
@@ -52,7 +46,7 @@ type requester func() error
 
 // rate returns how many requests a second some clients make together.
 func rate(clients int, d time.Duration, open func() (requester, io.Closer, error)) (float64, error) {
-	s, err := runClients(clients, 0, func(int) (took []time.Duration, err error) {
+	s, err := runClients(clients, func() (took []time.Duration, err error) {
 		request, c, err := open()
 		if err != nil {
 			return nil, err
@@ -127,23 +121,6 @@ func fillBy(ctx context.Context, addr string, from, to, step int, command []stri
 		_, err = c.ask(args...)
 	}
 	return err
-}
-
-// follower returns an address that is not the leader's.
-func follower(addrs []string, leader string) string {
-	return addrs[(slices.Index(addrs, leader)+1)%len(addrs)]
-}
-
-// anonymousBytes returns the memory of a process, without the files that it has mapped.
-func anonymousBytes(pid int) (float64, error) {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	if err != nil {
-		return 0, err
-	}
-	_, rest, _ := strings.Cut(string(status), "RssAnon:")
-	var kib float64
-	_, err = fmt.Sscan(rest, &kib)
-	return kib * 1024, err
 }
 
 // delay returns the median time in ms from the answer to a write until a waiting client has heard

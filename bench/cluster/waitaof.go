@@ -17,18 +17,10 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
 const waitingValkey = "Valkey with WAITAOF"
-
-// measureWaitAOF measures the rows that -collections and -jobs have beside that peer, and no others.
-func measureWaitAOF(ctx context.Context, o options, w io.Writer) error {
-	if o.valkey == "" {
-		return errors.New("-waitaof needs -valkey")
-	}
-	heading(ctx, o, w, "Writes beside a Valkey that waits for two disks", "waitaof")
-	return besideValkey(ctx, o, slices.Concat(scriptTrials(ctx, o, 64), collectionTrials(ctx, o)), w)
-}
 
 // besideValkey writes a table of its own, unless the options name no Valkey.
 func besideValkey(ctx context.Context, o options, trials []trial, w io.Writer) error {
@@ -36,9 +28,9 @@ func besideValkey(ctx context.Context, o options, trials []trial, w io.Writer) e
 		return nil
 	}
 	return inDirectory(o, func(dir string) error {
-		list := []system{raftcaskSystem(ctx, "raftcask", o.raftcask, dir, o.port), valkeySystem(ctx, o.valkey, dir, o.port+60)}
+		list := []system{raftcaskSystem(ctx, "raftcask", o.raftcask, dir, o.port), valkeySystem(ctx, o.valkey, dir, o.port+2*testbed.Ports)}
 		if o.before != "" {
-			list = append(list, raftcaskSystem(ctx, "before", o.before, dir, o.port+10))
+			list = append(list, raftcaskSystem(ctx, "before", o.before, dir, o.port+testbed.Ports))
 		}
 		describeSystems(w, list)
 		fmt.Fprint(w, "- No row has a single client: alone, it waits up to a second for the replicas' answer to each `WAITAOF`.\n\n")
@@ -53,9 +45,7 @@ func valkeySystem(ctx context.Context, bin, dir string, port int) system {
 		name: waitingValkey,
 		about: machine.Output(ctx, bin, "--version") + "; a primary and two replicas, all with `appendfsync always`; " +
 			"`WAITAOF 1 1` is sent together with each write",
-		start: func(ctx context.Context, _ []string) (running, error) {
-			return startReplicatedRedis(ctx, bin, filepath.Join(dir, "valkey"), port)
-		},
+		setup: testbed.Options{System: testbed.Redis, Bin: bin, Dir: filepath.Join(dir, "valkey"), Port: port},
 	}
 }
 
@@ -95,7 +85,7 @@ func (c contender) rate(ctx context.Context, clients int, d time.Duration, reque
 
 func collectionTrials(ctx context.Context, o options) []trial {
 	const bitmapBits = 20_000_000
-	members := o.large / 100
+	members := o.large / 10
 	set := func() []string { return []string{"SET", key(rand.IntN(members)), job[:valueBytes]} }
 	trials := []trial{commandTrial(ctx, o, "SET", 64, set)}
 	for _, c := range collections {
@@ -111,7 +101,7 @@ func collectionTrials(ctx context.Context, o options) []trial {
 			return []string{"SET", "u1", strconv.Itoa(1000 * i), "1"}
 		})
 	})
-	return append(trials, commandTrial(ctx, o, "SET", 16, set), setBit, trimTrial(ctx, o.large/10))
+	return append(trials, commandTrial(ctx, o, "SET", 16, set), setBit)
 }
 
 func onEach(prepare func(addr string) error) func(all []contender) error {
@@ -135,55 +125,8 @@ func commandTrial(ctx context.Context, o options, name string, clients int, next
 
 // rateAndCost returns rate, and the processor time of the leader for each request, in µs.
 func (c contender) rateAndCost(ctx context.Context, clients int, d time.Duration, request func(*conn) error) ([]float64, error) {
-	var perSecond float64
-	spent, err := c.spends(func() (err error) {
-		perSecond, err = c.rate(ctx, clients, d, request)
-		return err
-	})
+	before := machine.ProcessorTime(c.pid)
+	perSecond, err := c.rate(ctx, clients, d, request)
+	spent := machine.ProcessorTime(c.pid) - before
 	return []float64{perSecond, spent.Seconds() * 1e6 / (perSecond * d.Seconds())}, err
-}
-
-// spends returns the processor time that the leader takes during work.
-func (c contender) spends(work func() error) (time.Duration, error) {
-	before, err := processorTime(c.pid)
-	if err != nil {
-		return 0, err
-	}
-	if err := work(); err != nil {
-		return 0, err
-	}
-	after, err := processorTime(c.pid)
-	return after - before, err
-}
-
-// trimTrial removes all but a thousand members of a sorted set. It measures for some time after the
-// reply, while raftcask frees the old nodes.
-func trimTrial(ctx context.Context, members int) trial {
-	const kept, afterwards = 1000, 3 * time.Second
-	grow := growBy("ZADD", "untrimmed", func(i int) []string { return []string{strconv.Itoa(i), member(i)} })
-	run := func(c contender) ([]float64, error) {
-		client, err := dial(ctx, c.addr)
-		if err != nil {
-			return nil, err
-		}
-		defer client.close()
-		if _, err := client.ask("COPY", "untrimmed", "trimmed", "REPLACE"); err != nil {
-			return nil, err
-		}
-		time.Sleep(afterwards) // the work that follows the copy must not count
-		untilReply, err := c.spends(func() error {
-			return expect(strconv.Itoa(members - kept))(client.do("ZREMRANGEBYRANK", "trimmed", "0", strconv.Itoa(-kept-1)))
-		})
-		if err != nil {
-			return nil, err
-		}
-		later, err := c.spends(func() error { time.Sleep(afterwards); return nil })
-		return []float64{millis(untilReply), millis(untilReply + later)}, err
-	}
-	return trial{
-		name:    fmt.Sprintf("trim of %d members to %d", members, kept),
-		units:   []string{"leader's ms until the reply", fmt.Sprintf("leader's ms until %v later", afterwards)},
-		prepare: onEach(func(addr string) error { return grow(ctx, addr, 0, members) }),
-		run:     run,
-	}
 }

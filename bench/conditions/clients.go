@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"io"
-	"net"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -42,16 +41,6 @@ func connect(n *testbed.Node) (client, error) {
 		return nil, err
 	}
 	return etcdClient{c}, nil
-}
-
-// listens returns an error if a node has not opened its ports yet. A client would pause for long
-// before its next try.
-func listens(n *testbed.Node) error {
-	conn, err := net.DialTimeout("tcp", n.EtcdAddr, time.Second)
-	if err != nil {
-		return err
-	}
-	return conn.Close()
 }
 
 // redisClient repeats nothing and has no time-outs of its own, so each error is the server's.

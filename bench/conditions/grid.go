@@ -69,9 +69,6 @@ var systemNames = [...]string{"raftcask", "etcd", "before"}
 
 type results [len(systemNames)]result
 
-// etcdQuota keeps etcd from refusing bulk writes on fast disks, after its default of 2 GiB.
-const etcdQuota = "--quota-backend-bytes=8589934592"
-
 // measure takes several rounds, because the p99 of a single one varies by more than half.
 func (c cell) measure(ctx context.Context, o options, disks *slowDisks) (all results, err error) {
 	if c.disk.follower > 0 {
@@ -120,18 +117,17 @@ func (c cell) measureSystem(ctx context.Context, o options, disks *slowDisks, sy
 		return r, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	bin, port := []string{o.Bin, o.etcd, o.before}[system], o.port+system*testbed.Ports
-	t := trial{cell: c}
+	setup := testbed.Options{Bin: []string{o.Bin, o.etcd, o.before}[system], Dir: dir, Port: o.port + system*testbed.Ports, Link: c.link.Link}
 	if systemNames[system] == "etcd" {
-		t.cluster, err = testbed.StartEtcd(bin, dir, port, c.link.Link, etcdQuota)
-	} else {
-		t.cluster, err = testbed.StartRaftcask(bin, dir, port, c.link.Link)
+		setup.System = testbed.Etcd
 	}
-	if err != nil {
-		return r, err
+	t := trial{cell: c}
+	t.cluster, r.failure = testbed.Start(ctx, setup)
+	if r.failure == nil {
+		defer t.cluster.Close()
+		r.failure = t.prepare(ctx, disks)
 	}
-	defer t.cluster.Close()
-	if r.failure = t.prepare(ctx, disks); r.failure != nil {
+	if r.failure != nil {
 		return r, nil // the page shows the failure, and the other cells go on
 	}
 	return t.run(ctx, length), nil

@@ -13,6 +13,7 @@ package main
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -35,7 +36,7 @@ type options struct {
 	length       time.Duration // of a load
 	rounds       int
 	cells        []cell
-	whole        bool // no cell is left out
+	save         bool // no cell is left out, or -out is given
 }
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
@@ -45,19 +46,19 @@ func run(args []string, stdout, stderr io.Writer) int {
 }
 
 func parse(args []string, stderr io.Writer) (options, error) {
-	o := options{cells: grid(), whole: true}
+	o := options{cells: grid(), save: true}
 	f := o.Flags("conditions", "6 GiB", stderr)
 	f.StringVar(&o.etcd, "etcd", "etcd", "the binary of etcd")
-	f.StringVar(&o.before, "before", "../bin/raftcask-0.7", "the binary of an earlier release")
+	f.StringVar(&o.before, "before", "../bin/raftcask-0.8", "the binary of an earlier release")
 	f.IntVar(&o.port, "port", 17379, "the first of the ports that the nodes take")
 	f.IntVar(&o.rounds, "rounds", 3, "how often each cell is measured; the median counts")
 	seconds := f.Float64("seconds", 3, "how long each load lasts; bulk writers on a slow link get three times as long")
-	f.Func("only", "measure only the cells whose name matches this `regexp`, and write no file", func(s string) error {
+	f.Func("only", "measure only the cells whose name matches this `regexp`, and write no file unless -out names one", func(s string) error {
 		only, err := regexp.Compile(s)
 		if err != nil {
 			return err
 		}
-		o.whole = false
+		o.save = false
 		o.cells = slices.DeleteFunc(o.cells, func(c cell) bool { return !only.MatchString(c.String()) })
 		if len(o.cells) == 0 {
 			return fmt.Errorf("it matches no cell; their names are like %q", grid()[0])
@@ -71,6 +72,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 		fmt.Fprintln(stderr, "bench: no arguments are taken, and -seconds and -rounds must be positive")
 		return o, errors.New("bad arguments")
 	}
+	f.Visit(func(given *flag.Flag) { o.save = o.save || given.Name == "out" })
 	o.length = time.Duration(*seconds * float64(time.Second))
 	return o, nil
 }
@@ -114,7 +116,7 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 		page += list
 		fmt.Fprint(stdout, list)
 	}
-	if o.whole {
+	if o.save {
 		failures = append(failures, os.WriteFile(o.Out, []byte(page), 0o644))
 	}
 	return errors.Join(failures...)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -62,9 +61,8 @@ func median[T float64 | time.Duration](rounds []result, of func(result) T) T {
 func heading(ctx context.Context, o options) string {
 	about := machine.Describe(ctx, o.Dir)
 	var b strings.Builder
-	fmt.Fprintf(&b, "# Slow disks, slow links and heavy loads\n\n- Command: `conditions -seconds %v -rounds %d`. Each round has a new cluster of three nodes. Rates and times are medians of the rounds; errors and lost locks are sums.\n", o.length.Seconds(), o.rounds)
-	fmt.Fprintf(&b, "- raftcask: commit %s. Before: `%s`. %s, with a quota of 8 GiB.\n", about.Commit, machine.Output(ctx, o.before, "version"), machine.Output(ctx, o.etcd, "--version"))
-	fmt.Fprintf(&b, "- Machine: %s, %s, %s; load average before: %s. All nodes and the load share its disk and %d cores.\n", about.CPU, about.Kernel, about.Disk, about.Load, runtime.NumCPU())
+	fmt.Fprintf(&b, "# Slow disks, slow links and heavy loads\n\n%v\n- Rounds: %d, with a load of %v. Each round has a new cluster of three nodes. Rates and times are medians of the rounds; errors and lost locks are sums.\n", about, o.rounds, o.length)
+	fmt.Fprintf(&b, "- Before: `%s`. %s, with a quota of 8 GiB. All nodes and the load share the machine.\n", machine.Output(ctx, o.before, "version"), machine.Output(ctx, o.etcd, "--version"))
 	fmt.Fprintf(&b, `- Each load has 64 writers: of 256 bytes, of 128 KiB (bulk), or of 100 values of 256 bytes (pipelines; transactions in etcd). raftcask's client is go-redis, and etcd's is its own. Only acknowledged values are useful.
 - Each direction between two nodes has the link's bandwidth. Its connections take turns. Clients are beside their node.
 - A small write and a linearizable read leave every %v, at the leader, or at a follower if the writers are at all nodes. A lock of %v is renewed there too. It is lost if no renewal succeeds in time.

@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// startTimeout, the length of the load and longestPause bound a trial, whatever the system does.
+	// startTimeout, the length of the load and longestPause bound a trial, whatever the system
+	// does.
 	startTimeout = 15 * time.Second
 	longestPause = 4 * time.Second
 	// settleTime is for raftcask's nodes, which measure disks and round trips once a second.
@@ -61,17 +62,12 @@ func (t *trial) prepare(ctx context.Context, disks *slowDisks) error {
 				return err
 			}
 		}
-		leader, err := testbed.Leader(starting, t.cluster.EtcdAddrs())
-		if err != nil {
-			return err
-		}
-		i := slices.Index(t.cluster.EtcdAddrs(), leader)
-		t.nodes = slices.Concat(t.cluster.Nodes[i:], t.cluster.Nodes[:i])
-		return nil
+		return t.cluster.AwaitReady(starting)
 	})
 	if err != nil {
 		return err
 	}
+	t.nodes = append([]*testbed.Node{t.cluster.Leader}, t.cluster.Followers()...)
 	disks.set(t.nodes[0], t.cell.disk.others)
 	disks.set(t.nodes[1], t.cell.disk.others)
 	disks.set(t.nodes[2], t.cell.disk.follower)
@@ -83,9 +79,6 @@ func (t *trial) prepare(ctx context.Context, disks *slowDisks) error {
 func useOnce(ctx context.Context, n *testbed.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	if err := listens(n); err != nil {
-		return err
-	}
 	c, err := connect(n)
 	if err != nil {
 		return err

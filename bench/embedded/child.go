@@ -27,7 +27,6 @@ const (
 	phaseSync  = "sync"  // synced puts of many writers
 	phaseMap   = "map"   // only our engine: phaseLoad with Options.MapWrites
 	phaseFloor = "floor" // no store at all
-	phaseScale = "scale" // only our engine: many keys, garbage collection, mass delete
 )
 
 const (
@@ -56,8 +55,7 @@ type figures struct {
 	// Synced64PerSecond is the rate of synced puts of 64 writers together.
 	Synced64PerSecond float64 `json:"synced64_per_second,omitempty"`
 
-	Floors floors        `json:"floors,omitzero"`
-	Scale  *scaleFigures `json:"scale,omitempty"`
+	Floors floors `json:"floors,omitzero"`
 }
 
 // keyOf returns the 16-byte key of a number. The keys of consecutive numbers are in random order.
@@ -96,8 +94,6 @@ func runPhase(e engine, phase, dir string, keys int, length time.Duration) (figu
 		return syncOne(e, dir, length)
 	case phaseSync:
 		return syncMany(e, dir, length)
-	case phaseScale:
-		return scale(dir, keys)
 	}
 	return figures{}, fmt.Errorf("no phase %q", phase)
 }
@@ -121,15 +117,9 @@ func load(e engine, dir string, keys int) (figures, error) {
 func rate(n int, since time.Time) float64 { return float64(n) / time.Since(since).Seconds() }
 
 // resident returns how many bytes of memory this process uses, including mapped files.
-func resident() int64 { return memory("VmRSS") }
-
-// anonymous returns how many bytes of memory this process uses, without mapped files. The system
-// can take back the pages of mapped files at any time.
-func anonymous() int64 { return memory("RssAnon") }
-
-func memory(field string) int64 {
+func resident() int64 {
 	debug.FreeOSMemory()
-	text, _ := machine.Field("/proc/self/status", field)
+	text, _ := machine.Field("/proc/self/status", "VmRSS")
 	kib, _ := strconv.ParseInt(strings.TrimSuffix(text, " kB"), 10, 64)
 	return kib << 10
 }

@@ -12,8 +12,8 @@ import (
 type floors struct {
 	Append float64 `json:"append"` // write calls of one key and value each
 	Synced float64 `json:"synced"` // keys and values, with one write and one fdatasync for every syncWriters of them
-	// Read and Read2 are copies of random values from one array into a buffer, by one goroutine and by
-	// two.
+	// Read and Read2 are copies of random values from one array into a buffer, by one goroutine and
+	// by two.
 	Read  float64 `json:"read"`
 	Read2 float64 `json:"read2"`
 }

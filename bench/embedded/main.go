@@ -2,9 +2,7 @@
 // Go.
 //
 //	make bench-embedded                              # from the root of the repository
-//	cd bench && go run ./embedded -rounds 1          # quicker
-//	cd bench && go run ./embedded -only rates        # each rate beside its fastest rival alone
-//	cd bench && go run ./embedded -only scale        # ours alone, 1 and 10 million keys
+//	cd bench && go run ./embedded -rounds 3          # steadier figures
 //
 // Every phase of every store runs in a process of its own, so that its memory can be measured. The
 // process that loads the keys is killed, so that the next one opens the store after an unclean
@@ -12,8 +10,7 @@
 // are only two rounds, it has the higher figure. Keys have 16 bytes, and values have 256 random
 // bytes. All stores run with their defaults, except where bench/embedded/stores.go says otherwise.
 //
-// The result is printed and written to bench/results/embedded.md, with two plots. With -only rates,
-// it is written to embedded-rates.md.
+// The result is printed and written to bench/results/embedded.md.
 package main
 
 import (
@@ -27,7 +24,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -39,12 +35,10 @@ import (
 
 type options struct {
 	dir    string // parent of the data directories; decides which disk is measured
-	out    string // result file; the plots are beside it
+	out    string // result file
 	keys   int    // in each store, when stores are compared
 	rounds int
 	length time.Duration // of a timed phase
-	only   string        // "", "compare", "rates" or "scale"
-	scale  []int         // numbers of keys for the scale phase
 }
 
 func main() {
@@ -63,34 +57,18 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs := flag.NewFlagSet("embedded", flag.ContinueOnError)
 	fs.SetOutput(stderr)
 	fs.StringVar(&o.dir, "dir", ".", "where the data directories are made: the disk to measure")
-	fs.StringVar(&o.out, "out", "", "result file (default results/embedded.md)")
+	fs.StringVar(&o.out, "out", "results/embedded.md", "result file")
 	fs.IntVar(&o.keys, "keys", 1_000_000, "keys in each store")
-	fs.IntVar(&o.rounds, "rounds", 3, "rounds; the median counts, or the higher figure of two rounds")
-	fs.StringVar(&o.only, "only", "", `run only this half: "compare" or "scale"; or "rates", a short form of "compare"`)
-	seconds := fs.Float64("seconds", 3, "length of a timed phase")
-	scale := fs.String("scale", "1000000,10000000", "numbers of keys to measure the engine alone with")
+	fs.IntVar(&o.rounds, "rounds", 1, "rounds; the median counts, or the higher figure of two rounds")
+	seconds := fs.Float64("seconds", 2, "length of a timed phase")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
-	for _, text := range strings.Split(*scale, ",") {
-		n, err := strconv.Atoi(text)
-		if err != nil || n < 100 {
-			fmt.Fprintf(stderr, "bench: -scale: %q is no number of keys\n", text)
-			return o, errors.New("bad arguments")
-		}
-		o.scale = append(o.scale, n)
-	}
-	if fs.NArg() > 0 || o.rounds < 1 || *seconds <= 0 || o.keys < 100 || !slices.Contains([]string{"", "compare", "rates", "scale"}, o.only) {
-		fmt.Fprintln(stderr, "bench: no arguments are taken; -rounds, -seconds and -keys (at least 100) must be positive, -only compare, rates or scale")
+	if fs.NArg() > 0 || o.rounds < 1 || *seconds <= 0 || o.keys < 100 {
+		fmt.Fprintln(stderr, "bench: no arguments are taken; -rounds, -seconds and -keys (at least 100) must be positive")
 		return o, errors.New("bad arguments")
 	}
 	o.length = time.Duration(*seconds * float64(time.Second))
-	if o.out == "" && o.only == "rates" {
-		o.out = filepath.Join("results", "embedded-rates.md")
-	}
-	if o.out == "" {
-		o.out = filepath.Join("results", "embedded.md")
-	}
 	return o, nil
 }
 
@@ -101,47 +79,17 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
-	r := report{options: o, machine: machine.Describe(ctx, work), rounds: map[string][]figures{}, growth: map[string][]point{}}
-	if o.only != "scale" {
-		for n := range o.rounds {
-			for i := range engines {
-				e := engines[(i+n)%len(engines)] // each round begins with another store
-				phases := o.phases(e)
-				if len(phases) == 0 {
-					continue
-				}
-				f, err := round(ctx, e, phases, work, o.keys, o.length)
-				if err != nil {
-					return err
-				}
-				r.rounds[e.name] = append(r.rounds[e.name], f)
-				fmt.Fprintf(stdout, "round %d %-9s put %9.0f/s  get %9.0f/s  2: %9.0f/s  synced %7.0f/s (raw %.0f/s)  64: %7.0f/s  %5.0f B/key  open %.2f s\n",
-					n+1, e.name, f.PutPerSecond, f.GetPerSecond, f.Get2PerSecond, f.SyncedPerSecond, f.RawPerSecond, f.Synced64PerSecond, f.MemoryPerKey, f.OpenSeconds)
-			}
-		}
-	}
-	if o.only == "" || o.only == "compare" {
-		for _, keys := range []int{o.keys / 100, o.keys / 10} {
-			for _, e := range engines {
-				f, err := round(ctx, e, []string{phaseLoad, phaseRead}, work, keys, o.length/3)
-				if err != nil {
-					return err
-				}
-				r.growth[e.name] = append(r.growth[e.name], point{keys, f})
-			}
-		}
-		for _, e := range engines {
-			r.growth[e.name] = append(r.growth[e.name], point{o.keys, r.median(e.name)})
-		}
-	}
-	if o.only == "" || o.only == "scale" {
-		for _, keys := range o.scale {
-			f, err := scaled(ctx, work, keys)
+	r := report{options: o, machine: machine.Describe(ctx, work), rounds: map[string][]figures{}}
+	for n := range o.rounds {
+		for i := range engines {
+			e := engines[(i+n)%len(engines)] // each round begins with another store
+			f, err := round(ctx, e, work, o.keys, o.length)
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(stdout, "%d keys: %+v\n", keys, f)
-			r.scale = append(r.scale, f)
+			r.rounds[e.name] = append(r.rounds[e.name], f)
+			fmt.Fprintf(stdout, "round %d %-9s put %9.0f/s  get %9.0f/s  2: %9.0f/s  synced %7.0f/s (raw %.0f/s)  64: %7.0f/s  %5.0f B/key  open %.2f s\n",
+				n+1, e.name, f.PutPerSecond, f.GetPerSecond, f.Get2PerSecond, f.SyncedPerSecond, f.RawPerSecond, f.Synced64PerSecond, f.MemoryPerKey, f.OpenSeconds)
 		}
 	}
 	if err := r.write(); err != nil {
@@ -152,24 +100,17 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 }
 
 // phases returns what a store does in each round.
-func (o options) phases(e engine) []string {
-	switch {
-	case e.name == engines[0].name:
+func (e engine) phases() []string {
+	if e.name == engines[0].name {
 		return []string{phaseMap, phaseLoad, phaseRead, phaseSync1, phaseSync, phaseFloor}
-	case o.only != "rates":
-		return []string{phaseLoad, phaseRead, phaseSync1, phaseSync}
-	case e.fastestAt == phaseRead:
-		return []string{phaseLoad, phaseRead}
-	case e.fastestAt != "":
-		return []string{e.fastestAt}
 	}
-	return nil
+	return []string{phaseLoad, phaseRead, phaseSync1, phaseSync}
 }
 
-// round runs phases of one store. Each but phaseRead begins with an empty directory.
-func round(ctx context.Context, e engine, phases []string, work string, keys int, length time.Duration) (all figures, err error) {
+// round runs the phases of one store. Each but phaseRead begins with an empty directory.
+func round(ctx context.Context, e engine, work string, keys int, length time.Duration) (all figures, err error) {
 	dir := filepath.Join(work, e.name)
-	for _, phase := range phases {
+	for _, phase := range e.phases() {
 		if phase != phaseRead {
 			if err := os.RemoveAll(dir); err != nil {
 				return all, err
@@ -182,23 +123,6 @@ func round(ctx context.Context, e engine, phases []string, work string, keys int
 		all.merge(f)
 	}
 	return all, os.RemoveAll(dir)
-}
-
-// scaled runs the scale phase twice on the same directory; see the function scale.
-func scaled(ctx context.Context, work string, keys int) (scaleFigures, error) {
-	dir := filepath.Join(work, "scale")
-	first, err := inChild(ctx, engines[0].name, phaseScale, dir, keys, 0)
-	if err != nil {
-		return scaleFigures{}, fmt.Errorf("scale, %d keys: %w", keys, err)
-	}
-	second, err := inChild(ctx, engines[0].name, phaseScale, dir, keys, 0)
-	if err != nil {
-		return scaleFigures{}, fmt.Errorf("scale, %d keys, reopened: %w", keys, err)
-	}
-	f := *second.Scale
-	grown := first.Scale
-	f.LongestPutMs, f.P9999PutMs, f.SlowPuts, f.Rotations = grown.LongestPutMs, grown.P9999PutMs, grown.SlowPuts, grown.Rotations
-	return f, os.RemoveAll(dir)
 }
 
 // inChild runs one phase in a child process, and returns the figures that the child printed.
@@ -240,7 +164,7 @@ func child(args []string, stdout, stderr io.Writer) int {
 		fmt.Fprintln(stderr, err)
 		return 1
 	}
-	if args[1] == phaseLoad || args[1] == phaseMap || f.Scale != nil {
+	if args[1] == phaseLoad || args[1] == phaseMap {
 		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL) // an unclean stop
 	}
 	return 0

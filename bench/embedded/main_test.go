@@ -21,7 +21,7 @@ func TestEveryEngineIsMeasured(t *testing.T) {
 	dir := t.TempDir()
 	out := filepath.Join(dir, "out", "result.md")
 	var stdout, stderr bytes.Buffer
-	if code := run([]string{"-keys", "2000", "-rounds", "1", "-seconds", "0.05", "-scale", "2000", "-dir", dir, "-out", out}, &stdout, &stderr); code != 0 {
+	if code := run([]string{"-keys", "2000", "-rounds", "1", "-seconds", "0.05", "-dir", dir, "-out", out}, &stdout, &stderr); code != 0 {
 		t.Fatalf("exit code %d\n%s%s", code, stdout.String(), stderr.String())
 	}
 	text, err := os.ReadFile(out)
@@ -33,21 +33,8 @@ func TestEveryEngineIsMeasured(t *testing.T) {
 			t.Errorf("%s has %d rows, should have one in each of two tables\n%s", e.name, n, text)
 		}
 	}
-	for _, plot := range []string{"result-get.svg", "result-memory.svg"} {
-		if b, err := os.ReadFile(filepath.Join(dir, "out", plot)); err != nil || !bytes.Contains(b, []byte("</svg>")) {
-			t.Errorf("%s: %d bytes, %v", plot, len(b), err)
-		}
-	}
 	if left, _ := filepath.Glob(filepath.Join(dir, "tmp-*")); len(left) > 0 {
 		t.Errorf("left behind: %v", left)
-	}
-}
-
-func TestShortRunHasEachRateBesideARivalAndAFloor(t *testing.T) {
-	dir := t.TempDir()
-	var stdout, stderr bytes.Buffer
-	if code := run([]string{"-only", "rates", "-keys", "2000", "-rounds", "2", "-seconds", "0.02", "-dir", dir, "-out", filepath.Join(dir, "result.md")}, &stdout, &stderr); code != 0 {
-		t.Fatalf("exit code %d\n%s%s", code, stdout.String(), stderr.String())
 	}
 	row := regexp.MustCompile(`\| [1-9]\d* \| (pebble|rosedb|pogreb), [1-9]\d* \| \*\*[\d.]+\*\* \| [1-9]\d* \| [\d.]+ \|`)
 	if n := len(row.FindAllString(stdout.String(), -1)); n != 5 {
@@ -56,7 +43,7 @@ func TestShortRunHasEachRateBesideARivalAndAFloor(t *testing.T) {
 }
 
 func TestBadFlagsAreOneLine(t *testing.T) {
-	for _, args := range [][]string{{"x"}, {"-rounds", "0"}, {"-scale", "many"}, {"-only", "half"}, {"-keys", "1"}} {
+	for _, args := range [][]string{{"x"}, {"-rounds", "0"}, {"-keys", "1"}} {
 		var stdout, stderr bytes.Buffer
 		if code := run(args, &stdout, &stderr); code != 2 || strings.Count(stderr.String(), "\n") != 1 {
 			t.Errorf("%v: exit code %d, %q", args, code, stderr.String())

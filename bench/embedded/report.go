@@ -17,15 +17,6 @@ type report struct {
 	options options
 	machine machine.Machine
 	rounds  map[string][]figures // by engine
-	growth  map[string][]point   // by engine, with ascending numbers of keys
-	scale   []scaleFigures
-}
-
-// point is one point of the plots: a number of keys, and the figures of a store with that many
-// keys.
-type point struct {
-	keys int
-	figures
 }
 
 // each returns the figures that are compared, except for Lost.
@@ -49,6 +40,8 @@ func (f *figures) merge(g figures) {
 // whatCounts returns the sentence of the report that explains the result of median.
 func whatCounts(rounds int) string {
 	switch {
+	case rounds == 1:
+		return "there is one round"
 	case rounds == 2:
 		return "each figure is the higher one of the two rounds, by itself"
 	case rounds%2 == 0:
@@ -78,15 +71,10 @@ func (r *report) median(engine string) (m figures) {
 	return m
 }
 
-// write makes the result file and the plots beside it.
+// write makes the result file.
 func (r *report) write() error {
 	if err := os.MkdirAll(filepath.Dir(r.options.out), 0o755); err != nil {
 		return err
-	}
-	if len(r.growth) > 0 {
-		if err := r.plots(); err != nil {
-			return err
-		}
 	}
 	return os.WriteFile(r.options.out, []byte(r.markdown()), 0o644)
 }
@@ -94,23 +82,11 @@ func (r *report) write() error {
 func (r *report) markdown() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Embedded engines side by side\n\n")
-	target, flag := "make bench-embedded", ""
-	if only := r.options.only; only != "" {
-		target, flag = target+" ONLY="+only, " -only "+only
-	}
-	fmt.Fprintf(&b, "- Command: `%s` (`embedded -keys %d -rounds %d -seconds %v%s`).\n", target, r.options.keys, r.options.rounds, r.options.length.Seconds(), flag)
+	fmt.Fprintln(&b, r.machine)
 	fmt.Fprintf(&b, "- Keys of 16 bytes, values of %d random bytes. Each phase of each store runs in a process of its own, after a sync of everything that earlier phases wrote; the stores take turns; %s.\n", valueBytes, whatCounts(r.options.rounds))
-	fmt.Fprintf(&b, "- pogreb v0.10.2, pebble v2.1.7, nutsdb v1.0.4, rosedb v2.4.0, mills: go.mills.io/bitcask/v2 v2.1.3; their defaults. raftcask: commit %s.\n", r.machine.Commit)
-	fmt.Fprintf(&b, "- Machine: %d cores (%s), %s; %s; load average before the run: %s; %s.\n", runtime.NumCPU(), r.machine.CPU, r.machine.Kernel, r.machine.Disk, r.machine.Load, runtime.Version())
-	if len(r.rounds) > 0 {
-		r.ratios(&b)
-	}
-	if len(r.growth) > 0 {
-		r.table(&b)
-	}
-	if len(r.scale) > 0 {
-		r.scaleTable(&b)
-	}
+	fmt.Fprintf(&b, "- pogreb v0.10.2, pebble v2.1.7 and rosedb v2.4.0 have their defaults. Each store has %d keys; %s.\n", r.options.keys, runtime.Version())
+	r.ratios(&b)
+	r.table(&b)
 	return b.String()
 }
 
@@ -158,16 +134,5 @@ func (r *report) table(b *strings.Builder) {
 	for _, e := range engines {
 		m := r.median(e.name)
 		fmt.Fprintf(b, "| %s | %s | %.0f | %.2f | %.0f |\n", e.name, e.syncs, m.SyncedPerSecond, m.SyncedPerSecond/m.RawPerSecond, m.Synced64PerSecond)
-	}
-	base := strings.TrimSuffix(filepath.Base(r.options.out), ".md")
-	fmt.Fprintf(b, "\n![gets per second against keys](%s-get.svg) ![memory against keys](%s-memory.svg)\n", base, base)
-}
-
-func (r *report) scaleTable(b *strings.Builder) {
-	fmt.Fprintf(b, "\nraftcask's engine alone, values of %d bytes, unsynced puts, killed and opened again. Memory per key is RSS; the last two columns leave mapped files out, which are page cache.\n\n", scaleValueBytes)
-	b.WriteString("| keys | memory per key, B (key included) | open, s | one garbage collection, ms of CPU | put p99.99, ms | longest put, ms | puts over 5 ms | rotations | memory, MiB | after deleting 99 of 100, MiB |\n|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|\n")
-	for _, f := range r.scale {
-		fmt.Fprintf(b, "| %d | %.1f | %.2f | %.2f | %.3f | %.1f | %d | %d | %.0f | %.0f |\n",
-			f.Keys, f.MemoryPerKey, f.OpenSeconds, f.CollectionMs, f.P9999PutMs, f.LongestPutMs, f.SlowPuts, f.Rotations, f.BeforeDelete, f.AfterDeletesMiB)
 	}
 }

@@ -8,9 +8,7 @@ import (
 
 	"github.com/akrylysov/pogreb"
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/nutsdb/nutsdb"
 	"github.com/rosedblabs/rosedb/v2"
-	mills "go.mills.io/bitcask/v2"
 
 	"github.com/raftcask/raftcask/bitcask"
 )
@@ -37,18 +35,14 @@ type engine struct {
 	open func(dir string, synced bool) (store, error)
 	// takesBuffer: get can fill a caller's buffer.
 	takesBuffer bool
-	// fastestAt is the phase in which no other rival beats this store, if there is one.
-	fastestAt string
 }
 
 // engines are in the order of the table. The first one is ours.
 var engines = []engine{
-	{"raftcask", "fdatasync, one for all who wait", openRaftcask, true, ""},
-	{"pogreb", "fsync of the log, under a lock", openPogreb, false, phaseRead},
-	{"pebble", "fdatasync of the WAL, one for all who wait", openPebble, false, phaseSync},
-	{"nutsdb", "fsync in each transaction", openNuts, false, ""},
-	{"rosedb", "DB.Sync (fsync) after each put", openRose, false, phaseLoad},
-	{"mills", "fsync in each put", openMills, false, ""},
+	{"raftcask", "fdatasync, one for all who wait", openRaftcask, true},
+	{"pogreb", "fsync of the log, under a lock", openPogreb, false},
+	{"pebble", "fdatasync of the WAL, one for all who wait", openPebble, false},
+	{"rosedb", "DB.Sync (fsync) after each put", openRose, false},
 }
 
 func engineOf(name string) (engine, error) {
@@ -140,38 +134,6 @@ func (s pebbleStore) get(key, _ []byte) ([]byte, error) {
 	return v, closer.Close()
 }
 
-type nutsStore struct{ *nutsdb.DB }
-
-const nutsBucket = "b"
-
-func openNuts(dir string, synced bool) (store, error) {
-	db, err := nutsdb.Open(nutsdb.DefaultOptions, nutsdb.WithDir(dir), nutsdb.WithSyncEnable(synced))
-	if err != nil {
-		return nil, err
-	}
-	err = db.Update(func(tx *nutsdb.Tx) error {
-		if tx.ExistBucket(nutsdb.DataStructureBTree, nutsBucket) {
-			return nil
-		}
-		return tx.NewBucket(nutsdb.DataStructureBTree, nutsBucket)
-	})
-	return nutsStore{db}, err
-}
-
-func (s nutsStore) close() error { return s.Close() }
-
-func (s nutsStore) put(key, value []byte) error {
-	return s.Update(func(tx *nutsdb.Tx) error { return tx.Put(nutsBucket, key, value, 0) })
-}
-
-func (s nutsStore) get(key, _ []byte) (v []byte, err error) {
-	err = s.View(func(tx *nutsdb.Tx) error {
-		v, err = tx.Get(nutsBucket, key)
-		return err
-	})
-	return v, err
-}
-
 type roseStore struct {
 	*rosedb.DB
 	synced bool
@@ -194,14 +156,3 @@ func (s roseStore) put(key, value []byte) error {
 	}
 	return s.Sync()
 }
-
-type millsStore struct{ *mills.Bitcask }
-
-func openMills(dir string, synced bool) (store, error) {
-	db, err := mills.Open(dir, mills.WithSyncWrites(synced), mills.WithAutoRecovery(true))
-	return millsStore{db}, err
-}
-
-func (s millsStore) put(key, value []byte) error       { return s.Put(key, value) }
-func (s millsStore) get(key, _ []byte) ([]byte, error) { return s.Get(key) }
-func (s millsStore) close() error                      { return s.Close() }

@@ -14,6 +14,8 @@ import (
 
 	etcd "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
 // The etcd that moves has so many leases, and so many writers, each of which rests after a put.
@@ -26,14 +28,16 @@ const (
 
 // measureMove moves an etcd that is in use into raftcask.
 func measureMove(ctx context.Context, o options, text *strings.Builder) error {
-	from := newEtcd(o)
-	o.port += len(from.addrs)
-	to := newRaftcask(o, 3)
-	defer from.stop()
-	defer to.stop()
-	if err := errors.Join(from.start(ctx), to.start(ctx)); err != nil {
+	from, err := startCluster(ctx, o, testbed.Etcd)
+	if err != nil {
 		return err
 	}
+	defer from.stop()
+	to, err := startCluster(ctx, o, testbed.Raftcask)
+	if err != nil {
+		return err
+	}
+	defer to.stop()
 	if err := errors.Join(from.fill(ctx, "/move/", o.moveKeys, o.moveKeys, moveValueBytes), from.addLocks(ctx)); err != nil {
 		return err
 	}
@@ -50,7 +54,7 @@ func measureMove(ctx context.Context, o options, text *strings.Builder) error {
 		return err
 	})
 
-	sides := []string{"etcd://" + strings.Join(from.addrs, ","), "--addr", loopback(o.port)}
+	sides := []string{"etcd://" + strings.Join(from.Addrs(), ","), "--addr", to.Leader.RespAddr}
 	move, began := exec.CommandContext(ctx, o.raftcask, append([]string{"import", "--follow"}, sides...)...), time.Now()
 	enter, said, err := startUntilReady(move)
 	if err != nil {

@@ -12,6 +12,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	etcd "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
 const (
@@ -67,7 +69,7 @@ func rate(ctx context.Context, n int, d time.Duration, do func(caller int) error
 // connect returns n clients of the leader, which end with ctx.
 func connect(ctx context.Context, c *cluster, n int) (clients []*etcd.Client, err error) {
 	for range n {
-		client, err := dial(c.leader)
+		client, err := testbed.DialEtcd(c.Leader.EtcdAddr)
 		if err != nil {
 			return nil, err
 		}
@@ -120,14 +122,6 @@ func (c *cluster) fill(ctx context.Context, prefix string, puts, keys, valueByte
 		})
 	}
 	return all.Wait()
-}
-
-func count(ctx context.Context, c *etcd.Client, prefix string, want int) error {
-	r, err := c.Get(ctx, prefix, etcd.WithPrefix(), etcd.WithCountOnly())
-	if err == nil && r.Count != int64(want) {
-		err = fmt.Errorf("%d keys, want %d", r.Count, want)
-	}
-	return err
 }
 
 func gets(ctx context.Context, c *cluster, o options) (float64, error) {
@@ -278,7 +272,7 @@ func pause(ctx context.Context, c *cluster, o options) (float64, error) {
 	if err := c.fill(ctx, "/history/", o.historyMiB*(1<<20/valueBytes), 1000, valueBytes); err != nil {
 		return 0, err
 	}
-	before, err := c.client.Status(ctx, c.leader)
+	before, err := c.client.Status(ctx, c.Leader.EtcdAddr)
 	if err != nil {
 		return 0, err
 	}
@@ -300,13 +294,13 @@ func (c *cluster) giveBack(ctx context.Context, revision, goalBytes int64) error
 	if _, err := c.client.Compact(ctx, revision, etcd.WithCompactPhysical()); err != nil {
 		return err
 	}
-	for _, addr := range c.addrs {
-		if _, err := c.client.Defragment(ctx, addr); err != nil {
+	for _, n := range c.Nodes {
+		if _, err := c.client.Defragment(ctx, n.EtcdAddr); err != nil {
 			return err
 		}
 	}
 	return c.await(ctx, func() error {
-		status, err := c.client.Status(ctx, c.leader)
+		status, err := c.client.Status(ctx, c.Leader.EtcdAddr)
 		if err == nil && status.DbSize > max(goalBytes, leastHistory) {
 			err = fmt.Errorf("the files still have %d bytes", status.DbSize)
 		}

@@ -7,6 +7,9 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/raftcask/raftcask/bench/internal/testbed"
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // writer is one client with a connection of its own.
@@ -30,27 +33,26 @@ type load struct {
 // gap is what happened to the writers during a measurement.
 type gap struct {
 	longest time.Duration // between two acknowledged writes
-	slowest time.Duration // the duration of the slowest acknowledged write
 	errors  int
 	lost    int // locks of the SDK
 }
 
-// startLoad spreads the writers over some nodes.
-func startLoad(ctx context.Context, c *cluster, through []*node) (*load, error) {
+// startLoad spreads the writers over the followers.
+func startLoad(ctx context.Context, system string, c *testbed.Cluster) (*load, error) {
+	through := c.Followers()
 	ctx, cancel := context.WithCancel(ctx)
 	l := &load{cancel: cancel, last: time.Now()}
 	value := strings.Repeat("x", valueBytes)
 	for i := range writers {
-		w, err := c.connect(through[i%len(through)])
+		w, err := connect(system, c, through[i%len(through)])
 		if err != nil {
 			return nil, errors.Join(err, l.close())
 		}
 		l.writers = append(l.writers, w)
 		l.wg.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
-				start := time.Now()
 				err := w.put(ctx, fmt.Sprintf("writer-%d-%d", i, n%keyCount), value)
-				if l.note(start, err); err != nil {
+				if l.note(err); err != nil {
 					time.Sleep(time.Millisecond) // the election needs the processors too
 				}
 			}
@@ -59,7 +61,7 @@ func startLoad(ctx context.Context, c *cluster, through []*node) (*load, error) 
 	return l, nil
 }
 
-func (l *load) note(start time.Time, err error) {
+func (l *load) note(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err != nil {
@@ -68,7 +70,6 @@ func (l *load) note(start time.Time, err error) {
 	}
 	now := time.Now()
 	l.gap.longest = max(l.gap.longest, now.Sub(l.last))
-	l.gap.slowest = max(l.gap.slowest, now.Sub(start))
 	l.last = now
 	l.written++
 }
@@ -98,7 +99,7 @@ func (l *load) count() uint64 {
 // awaitWrite waits for the next acknowledged write.
 func (l *load) awaitWrite(ctx context.Context) error {
 	before := l.count()
-	return await(ctx, func() error {
+	return rig.Until(ctx, time.Minute, func() error {
 		if l.count() == before {
 			return errors.New("no write is acknowledged")
 		}

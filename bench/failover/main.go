@@ -1,25 +1,23 @@
 // Command failover measures for how long nobody can write after the leader has failed.
 //
 //	make bench-failover                                        # from the root of the repository
-//	make bench-failover FAILOVER="-parts raftcask,etcd/kill"   # the main figures
+//	make bench-failover FAILOVER="-parts raftcask,etcd,sdk"    # all parts
 //
 // Three nodes at their default settings run on loopback. Eight plain clients write without a pause,
 // each through one of the two nodes that do not lead. Then the leader meets a fault, and the
 // longest time between two acknowledged writes is measured. The leader is killed and started again
 // before the next run. The parts are:
 //
-//	raftcask/kill    etcd/kill     redis/kill   kill -9
+//	raftcask/kill    etcd/kill                  kill -9
 //	raftcask/freeze  etcd/freeze                SIGSTOP
 //	raftcask/cut     etcd/cut                   nothing passes between the leader and the others
 //	raftcask/stop                               SIGTERM: the leader hands over
 //	sdk/kill  sdk/freeze  sdk/cut  sdk/stop     the same with the Go SDK, beside eight locks of 3 s
-//	steady                                      no fault, but a busy disk: are there elections?
 //
 // The result is printed and written to bench/results/failover.md.
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -34,7 +32,7 @@ import (
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/bench/internal/program"
-	"github.com/raftcask/raftcask/internal/rig"
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
 const (
@@ -72,7 +70,6 @@ func (p part) name() string { return p.system + "/" + p.fault.name }
 var parts = []part{
 	{"raftcask", kill, 60 * time.Millisecond, 200 * time.Millisecond},
 	{system: "etcd", fault: kill},
-	{system: "redis", fault: kill},
 	{"raftcask", freeze, 700 * time.Millisecond, 900 * time.Millisecond},
 	{system: "etcd", fault: freeze},
 	{"raftcask", cut, 700 * time.Millisecond, 900 * time.Millisecond},
@@ -85,13 +82,11 @@ var parts = []part{
 }
 
 type options struct {
-	args                  []string
-	raftcask, etcd, redis string
-	dir, out              string
-	port                  int
-	parts                 []part
-	runs, redisRuns       int
-	steady                time.Duration
+	raftcask, etcd string
+	dir, out       string
+	port           int
+	parts          []part
+	runs           int
 }
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
@@ -106,31 +101,27 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs.SetOutput(stderr)
 	fs.StringVar(&o.raftcask, "raftcask", "../bin/raftcask", "the binary to measure")
 	fs.StringVar(&o.etcd, "etcd", "etcd", "the binary of etcd")
-	fs.StringVar(&o.redis, "redis", "redis-server", "the binary of Redis")
 	fs.StringVar(&o.dir, "dir", ".", "where the data directories are made: the disk to measure")
 	fs.StringVar(&o.out, "out", filepath.Join("results", "failover.md"), "result file")
-	fs.IntVar(&o.port, "port", 18379, "the first of 18 ports")
-	chosen := fs.String("parts", "raftcask,sdk,etcd,redis,steady", "what to measure: systems, parts such as etcd/kill, and steady")
-	fs.IntVar(&o.runs, "runs", 20, "runs of each part")
-	fs.IntVar(&o.redisRuns, "redis-runs", 3, "runs of Redis")
-	fs.DurationVar(&o.steady, "steady", 10*time.Minute, "length of the part steady")
+	fs.IntVar(&o.port, "port", 18379, "the first of the ports that the nodes take")
+	chosen := fs.String("parts", "raftcask,etcd/kill,sdk/freeze", "what to measure: systems, or parts such as etcd/kill")
+	fs.IntVar(&o.runs, "runs", 9, "runs of each part")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
 	err := o.choose(strings.Split(*chosen, ","))
-	if fs.NArg() > 0 || o.runs < 1 || o.redisRuns < 1 || o.steady < 0 {
-		err = errors.New("no arguments are taken; runs must be positive, and -steady must not be negative")
+	if fs.NArg() > 0 || o.runs < 1 {
+		err = errors.New("no arguments are taken, and -runs must be positive")
 	}
 	if err != nil {
 		fmt.Fprintln(stderr, "failover:", err)
 	}
-	o.args = []string{"-parts", *chosen, "-runs", fmt.Sprint(o.runs)}
 	return o, err
 }
 
 func (o *options) choose(names []string) error {
 	for _, name := range names {
-		if name != "steady" && !slices.ContainsFunc(parts, func(p part) bool { return name == p.system || name == p.name() }) {
+		if !slices.ContainsFunc(parts, func(p part) bool { return name == p.system || name == p.name() }) {
 			return fmt.Errorf("there is no part %q", name)
 		}
 	}
@@ -138,9 +129,6 @@ func (o *options) choose(names []string) error {
 		if slices.Contains(names, p.system) || slices.Contains(names, p.name()) {
 			o.parts = append(o.parts, p)
 		}
-	}
-	if !slices.Contains(names, "steady") {
-		o.steady = 0
 	}
 	return nil
 }
@@ -157,8 +145,8 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 	defer func() { err = errors.Join(err, os.RemoveAll(o.dir)) }()
 	r := report{options: o, machine: machine.Describe(ctx, o.dir), versions: map[string]string{"raftcask": machine.Output(ctx, o.raftcask, "version")}}
 	for _, p := range o.parts {
-		if rival := map[string]string{"etcd": o.etcd, "redis": o.redis}[p.system]; rival != "" {
-			r.versions[p.system], _, _ = strings.Cut(machine.Output(ctx, rival, "--version"), "\n")
+		if p.system == "etcd" {
+			r.versions[p.system] = machine.Output(ctx, o.etcd, "--version")
 		}
 		gaps, err := measurePart(ctx, &o, p, stdout)
 		if err != nil {
@@ -166,76 +154,74 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 		}
 		r.rows = append(r.rows, row{p, gaps})
 	}
-	if o.steady > 0 {
-		if r.steady, err = steady(ctx, &o, stdout); err != nil {
-			return err
-		}
-	}
 	return r.write(stdout)
 }
 
-// measurePart does all runs of a part.
+// measurePart does all runs of a part on a new cluster.
 func measurePart(ctx context.Context, o *options, p part, stdout io.Writer) (gaps []gap, err error) {
-	runs, perCluster := o.runs, o.runs
-	if p.system == "redis" { // Sentinels rest for minutes after a failover
-		runs, perCluster = o.redisRuns, 1
+	setup := testbed.Options{Bin: o.raftcask, Dir: filepath.Join(o.dir, p.name()), Port: o.port, Cuttable: p.fault == cut}
+	if p.system == "etcd" {
+		setup.System, setup.Bin = testbed.Etcd, o.etcd
 	}
-	for len(gaps) < runs && err == nil {
-		err = withCluster(ctx, o, p.system, p.fault == cut, func(c *cluster) error {
-			for i := range perCluster {
-				g, leader, err := strike(ctx, c, p.fault)
-				for errors.Is(err, errNewLeader) {
-					fmt.Fprintf(stdout, "%s: %v; the run is repeated\n", p.name(), err)
-					g, leader, err = strike(ctx, c, p.fault)
-				}
-				if err != nil {
-					return err
-				}
-				gaps = append(gaps, g)
-				fmt.Fprintf(stdout, "%s %2d: %4d ms without a write; %d errors\n", p.name(), len(gaps), g.longest.Milliseconds(), g.errors)
-				if i+1 < perCluster {
-					if err := c.restart(ctx, leader); err != nil {
-						return err
-					}
-				}
-			}
-			return nil
-		})
+	c, err := testbed.Start(ctx, setup)
+	if err != nil {
+		return nil, err
 	}
-	return gaps, err
+	defer c.Close()
+	for {
+		g, err := strike(ctx, c, p)
+		if errors.Is(err, errNewLeader) {
+			fmt.Fprintf(stdout, "%s: %v; the run is repeated\n", p.name(), err)
+			continue
+		}
+		if err != nil {
+			return gaps, err
+		}
+		gaps = append(gaps, g)
+		fmt.Fprintf(stdout, "%s %2d: %4d ms without a write; %d errors\n", p.name(), len(gaps), g.longest.Milliseconds(), g.errors)
+		if len(gaps) == o.runs {
+			return gaps, nil
+		}
+		// Without a restart, a node that was frozen or cut off would remember the delay, and wait
+		// longer in the next run.
+		if err := c.Restart(ctx, c.Leader); err != nil {
+			return gaps, err
+		}
+	}
 }
 
 var errNewLeader = errors.New("the leader has changed without a fault")
 
 // strike lets the leader meet a fault, and measures the gap.
-func strike(ctx context.Context, c *cluster, f fault) (g gap, leader *node, err error) {
-	if err = await(ctx, func() (err error) { leader, err = c.leader(ctx); return err }); err != nil {
-		return gap{}, nil, err
-	}
+func strike(ctx context.Context, c *testbed.Cluster, p part) (g gap, err error) {
+	leader := c.Leader
 	var held holders
 	defer func() {
 		lost, closed := held.close()
 		g.lost, err = lost, errors.Join(err, closed)
 	}()
-	if s, ok := c.system.(*sdkSystem); ok {
-		if err := held.take(ctx, s); err != nil {
-			return gap{}, nil, err
+	if p.system == sdk {
+		if err := held.take(ctx, c.Addrs()); err != nil {
+			return gap{}, err
 		}
 	}
-	load, err := startLoad(ctx, c, c.others(leader))
+	load, err := startLoad(ctx, p.system, c)
 	if err != nil {
-		return gap{}, nil, err
+		return gap{}, err
 	}
 	defer func() { err = errors.Join(err, load.close()) }()
 	if err := errors.Join(load.awaitWrite(ctx), sleep(ctx, warmUp)); err != nil {
-		return gap{}, nil, err
+		return gap{}, err
 	}
-	if now, err := c.leader(ctx); err != nil || now != leader {
-		return gap{}, nil, cmp.Or(err, errNewLeader)
+	if err := c.AwaitReady(ctx); err != nil {
+		return gap{}, err
+	}
+	if c.Leader != leader {
+		return gap{}, errNewLeader
 	}
 	load.mark()
-	if err := c.inject(f, leader); err != nil {
-		return gap{}, nil, err
+	if err := p.fault.inject(c); err != nil {
+		return gap{}, err
 	}
 	struck := time.Now()
 	// A signal takes a moment, in which the old leader may still acknowledge writes.
@@ -244,7 +230,19 @@ func strike(ctx context.Context, c *cluster, f fault) (g gap, leader *node, err 
 		load.cancel()
 		err = sleep(ctx, time.Until(struck.Add(lockTTL))) // by then each lock is renewed or lost
 	}
-	return g, leader, err
+	return g, err
+}
+
+// inject applies the fault to the leader.
+func (f fault) inject(c *testbed.Cluster) error {
+	switch f {
+	case cut:
+		c.CutOff(c.Leader)
+		return nil
+	case stop:
+		return c.Leader.Stop(time.Minute)
+	}
+	return c.Leader.Signal(f.signal)
 }
 
 func sleep(ctx context.Context, d time.Duration) error {
@@ -254,9 +252,4 @@ func sleep(ctx context.Context, d time.Duration) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-}
-
-// await calls a function until it returns nil, for a minute at most.
-func await(ctx context.Context, ok func() error) error {
-	return rig.Until(ctx, time.Minute, ok)
 }

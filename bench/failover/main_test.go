@@ -10,11 +10,11 @@ import (
 
 func TestGapIsTheLongestTimeBetweenTwoSuccesses(t *testing.T) {
 	l := &load{last: time.Now().Add(-time.Hour)}
-	l.note(time.Now(), errors.New("refused"))
+	l.note(errors.New("refused"))
 	if g := l.sinceMark(); g.longest < time.Hour || g.errors != 1 {
 		t.Errorf("nobody has written for an hour: %+v", g)
 	}
-	l.note(time.Now(), nil)
+	l.note(nil)
 	if g := l.sinceMark(); g.longest < time.Hour {
 		t.Errorf("a write has ended the gap: %+v", g)
 	}
@@ -33,10 +33,9 @@ func TestReportTellsWhetherTheTargetsAreMet(t *testing.T) {
 	}
 	r := &report{
 		rows: []row{
-			{parts[0], gaps(2 * time.Millisecond)}, {parts[1], gaps(time.Second)}, {parts[3], gaps(50 * time.Millisecond)},
+			{parts[0], gaps(2 * time.Millisecond)}, {parts[1], gaps(time.Second)}, {parts[2], gaps(50 * time.Millisecond)},
 			{part{system: sdk, fault: freeze}, []gap{{longest: 1050 * time.Millisecond, lost: 1}}},
 		},
-		steady: steadyRun{length: time.Minute, elections: 1},
 	}
 	text := r.markdown()
 	for _, want := range []string{
@@ -44,7 +43,6 @@ func TestReportTellsWhetherTheTargetsAreMet(t *testing.T) {
 		"| kill -9 | etcd | 20 | **10500 ms** | 19000 ms | 20000 ms | 10 |  |",
 		"| frozen | raftcask | 20 | **525 ms** | 950 ms | 1000 ms | 10 | 700 ms / 900 ms: missed |",
 		"| 1 of 8 locks lost: missed; 2.00 × plain, at most 1.2: missed |",
-		"**1 elections** (target 0: missed)",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is not in\n%s", want, text)
@@ -54,8 +52,8 @@ func TestReportTellsWhetherTheTargetsAreMet(t *testing.T) {
 
 func TestPartsAreChosenByName(t *testing.T) {
 	o, err := parse([]string{"-parts", "raftcask,etcd/kill"}, io.Discard)
-	if err != nil || len(o.parts) != 5 || o.steady != 0 {
-		t.Errorf("%v, steady for %v: %v", o.parts, o.steady, err)
+	if err != nil || len(o.parts) != 5 {
+		t.Errorf("%v: %v", o.parts, err)
 	}
 	if _, err := parse([]string{"-parts", "redis/cut"}, io.Discard); err == nil {
 		t.Error("a part that does not exist is accepted")

@@ -5,12 +5,12 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
+	"github.com/raftcask/raftcask/bench/internal/program"
 )
 
 type report struct {
@@ -18,7 +18,6 @@ type report struct {
 	machine  machine.Machine
 	versions map[string]string // by system
 	rows     []row
-	steady   steadyRun
 }
 
 type row struct {
@@ -29,21 +28,17 @@ type row struct {
 func (r *report) markdown() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# For how long nobody can write\n\n")
-	fmt.Fprintf(&b, "- Command: `make bench-failover FAILOVER=%q`: three nodes at default settings on loopback.\n", strings.Join(r.options.args, " "))
+	fmt.Fprintf(&b, "%v\n- Three nodes run on loopback, with their default timeouts.\n", r.machine)
 	fmt.Fprintf(&b, "  %d plain clients write %d-byte values without a pause, each through one of the nodes that do not lead. A gap is the longest\n", writers, valueBytes)
 	fmt.Fprintf(&b, "  time between two acknowledged writes of any client. To be cut off, the nodes reach each other through a proxy.\n")
-	fmt.Fprintf(&b, "- raftcask: commit %s, `%s`, with go-redis.\n", r.machine.Commit, r.versions["raftcask"])
+	fmt.Fprintf(&b, "- raftcask: `%s`, with go-redis.\n", r.versions["raftcask"])
 	if slices.ContainsFunc(r.rows, func(r row) bool { return r.system == sdk }) {
 		fmt.Fprintf(&b, "- sdk: the same nodes. Each writer has a Go SDK, which writes to the leader, and %d further clients hold a lock of %v each.\n", lockCount, lockTTL)
 	}
 	if v, ok := r.versions["etcd"]; ok {
 		fmt.Fprintf(&b, "- etcd: `%s`, with its own client, which gives up a write after %v and sends the next. These are its errors.\n", v, etcdWriteTimeout)
 	}
-	if v, ok := r.versions["redis"]; ok {
-		fmt.Fprintf(&b, "- Redis: `%s`, with two replicas, and three Sentinels that wait %v (their default is 30 s). go-redis asks the Sentinels.\n", v, downAfter)
-	}
-	fmt.Fprintf(&b, "- Machine: %d cores (%s), %s, %s; load average before the run: %s.\n\n", runtime.NumCPU(), r.machine.CPU, r.machine.Kernel, r.machine.Disk, r.machine.Load)
-	b.WriteString("| the leader | system | runs | gap, median | 19 of 20 | longest | errors | target |\n")
+	b.WriteString("\n| the leader | system | runs | gap, median | p95 | longest | errors | target |\n")
 	b.WriteString("|---|---|---:|---:|---:|---:|---:|---|\n")
 	for _, row := range r.rows {
 		b.WriteString(row.markdown(r.plainMedian(row.fault)))
@@ -51,10 +46,6 @@ func (r *report) markdown() string {
 	b.WriteString("\nEvery gap, ms:\n\n")
 	for _, row := range r.rows {
 		fmt.Fprintf(&b, "- %s, %s: %s\n", row.fault.title, row.system, every(row.gaps))
-	}
-	if s := r.steady; s.length > 0 {
-		fmt.Fprintf(&b, "\nUndisturbed for %v, with %d writes, and %.1f GB written and synced beside them in pieces of 8 MiB: **%d elections** (target 0: %s); the longest gap was %d ms, the slowest write took %d ms, and %d writes failed.\n",
-			s.length.Round(time.Second), s.writes, float64(s.diskBytes)/1e9, s.elections, verdict(s.elections == 0), s.gap.longest.Milliseconds(), s.gap.slowest.Milliseconds(), s.gap.errors)
 	}
 	return b.String()
 }
@@ -78,24 +69,17 @@ func (r *row) markdown(plain time.Duration) string {
 	target := ""
 	switch {
 	case r.system == sdk:
-		target = fmt.Sprintf("%d of %d locks lost: %s", lost, lockCount*len(sorted), verdict(lost == 0))
+		target = fmt.Sprintf("%d of %d locks lost: %s", lost, lockCount*len(sorted), program.Verdict(lost == 0))
 		if factor := float64(middle) / float64(plain); plain > 0 && (r.fault == freeze || r.fault == cut) {
-			target += fmt.Sprintf("; %.2f × plain, at most %v: %s", factor, sdkFactor, verdict(factor <= sdkFactor))
+			target += fmt.Sprintf("; %.2f × plain, at most %v: %s", factor, sdkFactor, program.Verdict(factor <= sdkFactor))
 		}
 	case r.nineteenth > 0:
-		target = fmt.Sprintf("%d ms / %d ms: %s", r.median.Milliseconds(), r.nineteenth.Milliseconds(), verdict(middle <= r.median && nineteenth <= r.nineteenth))
+		target = fmt.Sprintf("%d ms / %d ms: %s", r.median.Milliseconds(), r.nineteenth.Milliseconds(), program.Verdict(middle <= r.median && nineteenth <= r.nineteenth))
 	case r.median > 0:
-		target = fmt.Sprintf("%d ms: %s", r.median.Milliseconds(), verdict(middle <= r.median))
+		target = fmt.Sprintf("%d ms: %s", r.median.Milliseconds(), program.Verdict(middle <= r.median))
 	}
 	return fmt.Sprintf("| %s | %s | %d | **%d ms** | %d ms | %d ms | %d | %s |\n", r.fault.title, r.system, len(sorted),
 		middle.Milliseconds(), nineteenth.Milliseconds(), sorted[len(sorted)-1].Milliseconds(), failed, target)
-}
-
-func verdict(met bool) string {
-	if met {
-		return "met"
-	}
-	return "missed"
 }
 
 func sortedGaps(gaps []gap) []time.Duration {

@@ -19,19 +19,8 @@ const (
 	lockCount = 8
 )
 
-type sdkSystem struct{ raftcaskSystem }
-
-func (s *sdkSystem) newClient() (*client.Client, error) {
-	var addrs []string
-	for _, n := range s.c.nodes {
-		addrs = append(addrs, n.addr)
-	}
-	return client.New(client.Options{Addrs: addrs})
-}
-
-// connect ignores the node: the SDK writes to the leader.
-func (s *sdkSystem) connect(*node) (writer, error) {
-	db, err := s.newClient()
+func connectSDK(addrs []string) (writer, error) {
+	db, err := client.New(client.Options{Addrs: addrs})
 	if err != nil {
 		return writer{}, err
 	}
@@ -46,9 +35,9 @@ type holders struct {
 
 // take spreads the locks over the time between two renewals, so that a fault meets each phase. The
 // caller must call close, also after an error.
-func (h *holders) take(ctx context.Context, s *sdkSystem) error {
+func (h *holders) take(ctx context.Context, addrs []string) error {
 	for range lockCount {
-		db, err := s.newClient()
+		db, err := client.New(client.Options{Addrs: addrs})
 		if err != nil {
 			return err
 		}

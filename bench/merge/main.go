@@ -2,7 +2,7 @@
 // store needs with them.
 //
 //	make bench-merge                           # from the root of the repository
-//	cd bench && go run ./merge -only latency   # one of the three parts below
+//	cd bench && go run ./merge -only latency   # one of the two parts below
 //
 // Latency: one goroutine gets random keys, and another one puts random keys. Phases with and
 // without a merge take turns, in the same store. A "busy" load is as fast as possible. A "steady"
@@ -13,11 +13,6 @@
 // Space: all keys are overwritten at random, several times over, with the default background
 // merges. Amplification is the size of all segments and hints, divided by the size of the live
 // records.
-//
-// Passing: millions of keys are added to a store and deleted again, while its other keys stay. The
-// disk space and memory that the store needs afterwards are compared with those before.
-//
-//	cd bench && go run ./merge -only passing -keys 20000 -value 4096 -passing 20000000
 //
 // The result is printed and written to bench/results/merge.md.
 package main
@@ -44,12 +39,10 @@ type options struct {
 	keys    int
 	rounds  int           // of each load; a round has one phase without a merge and one with a merge
 	length  time.Duration // of a phase
-	only    string        // "", "latency", "space" or "passing"
+	only    string        // "", "latency" or "space"
 	load    string        // only loads whose names contain this
 	segment int64         // bytes
 	turns   int           // how often all keys are overwritten to measure space
-	passing int           // keys that come and go
-	value   int           // bytes of the values of the keys that stay
 }
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
@@ -66,19 +59,17 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs.StringVar(&o.out, "out", "", "result file (default results/merge.md, or merge-PART.md with -only)")
 	fs.IntVar(&o.keys, "keys", 1_000_000, "keys in the store, values of 256 bytes")
 	fs.IntVar(&o.rounds, "rounds", 2, "rounds of each load")
-	fs.StringVar(&o.only, "only", "", `run only this part: "latency", "space" or "passing"`)
+	fs.StringVar(&o.only, "only", "", `run only this part: "latency" or "space"`)
 	fs.StringVar(&o.load, "load", "", "only loads whose names contain this")
 	fs.Int64Var(&o.segment, "segment", 256<<20, "bytes of a segment")
 	fs.IntVar(&o.turns, "turns", 8, "how often all keys are overwritten to measure space")
-	fs.IntVar(&o.passing, "passing", 2_000_000, "keys that come and go beside -keys that stay")
-	fs.IntVar(&o.value, "value", 256, "bytes of each value of the keys that stay")
 	seconds := fs.Float64("seconds", 8, "length of a phase")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
-	parts := []string{"", "latency", "space", "passing"}
-	if fs.NArg() > 0 || o.keys < 100 || o.rounds < 1 || o.turns < 2 || *seconds <= 0 || o.passing < 0 || o.value < 0 || !slices.Contains(parts, o.only) {
-		fmt.Fprintln(stderr, "bench: no arguments are taken; -keys (at least 100), -rounds, -turns (at least 2) and -seconds must be positive, -only latency, space or passing")
+	parts := []string{"", "latency", "space"}
+	if fs.NArg() > 0 || o.keys < 100 || o.rounds < 1 || o.turns < 2 || *seconds <= 0 || !slices.Contains(parts, o.only) {
+		fmt.Fprintln(stderr, "bench: no arguments are taken; -keys (at least 100), -rounds, -turns (at least 2) and -seconds must be positive, -only latency or space")
 		return o, errors.New("bad arguments")
 	}
 	o.length = time.Duration(*seconds * float64(time.Second))
@@ -119,19 +110,6 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 				return fmt.Errorf("%s: %w", l.name, err)
 			}
 			r.spaces = append(r.spaces, f)
-			fmt.Fprint(stdout, f.row())
-		}
-	}
-	if o.only == "" || o.only == "passing" {
-		for _, l := range passingLoads {
-			if !strings.Contains(l.name, o.load) {
-				continue
-			}
-			f, err := passing(ctx, filepath.Join(work, "passing"), l, o)
-			if err != nil {
-				return fmt.Errorf("%s: %w", l.name, err)
-			}
-			r.passings = append(r.passings, f)
 			fmt.Fprint(stdout, f.row())
 		}
 	}

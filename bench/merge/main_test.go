@@ -12,7 +12,7 @@ func TestEveryLoadIsMeasured(t *testing.T) {
 	dir := t.TempDir()
 	out := filepath.Join(dir, "out", "result.md")
 	var stdout, stderr bytes.Buffer
-	if code := run([]string{"-keys", "2000", "-rounds", "1", "-seconds", "0.05", "-turns", "3", "-segment", "100000", "-passing", "2000", "-dir", dir, "-out", out}, &stdout, &stderr); code != 0 {
+	if code := run([]string{"-keys", "2000", "-rounds", "1", "-seconds", "0.05", "-turns", "3", "-segment", "100000", "-dir", dir, "-out", out}, &stdout, &stderr); code != 0 {
 		t.Fatalf("exit code %d\n%s%s", code, stdout.String(), stderr.String())
 	}
 	text, err := os.ReadFile(out)
@@ -25,11 +25,6 @@ func TestEveryLoadIsMeasured(t *testing.T) {
 		}
 	}
 	for _, l := range spaceLoads {
-		if n := strings.Count(string(text), "\n| "+l.name+" |"); n != 1 {
-			t.Errorf("%s has %d rows\n%s", l.name, n, text)
-		}
-	}
-	for _, l := range passingLoads {
 		if n := strings.Count(string(text), "\n| "+l.name+" |"); n != 1 {
 			t.Errorf("%s has %d rows\n%s", l.name, n, text)
 		}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"time"
 
@@ -18,7 +17,6 @@ type report struct {
 	machine   machine.Machine
 	latencies []*latencies
 	spaces    []*spaces
-	passings  []*passings
 }
 
 func (r *report) write() error {
@@ -30,11 +28,9 @@ func (r *report) write() error {
 
 func (r *report) markdown() string {
 	var b strings.Builder
-	o, m := &r.options, &r.machine
 	fmt.Fprintf(&b, "# What a merge costs\n\n")
-	fmt.Fprintf(&b, "- Command: `make bench-merge` (`merge -keys %d -segment %d -rounds %d -seconds %g -turns %d`).\n", o.keys, o.segment, o.rounds, o.length.Seconds(), o.turns)
-	fmt.Fprintf(&b, "- Keys of 16 bytes, values of %d, chosen at random; the engine's defaults (merges read 8 MiB/s, and more if dead bytes come faster). Commit %s.\n", valueBytes, m.Commit)
-	fmt.Fprintf(&b, "- Machine: %d cores (%s), %s; %s; load average before the run: %s; %s.\n", runtime.NumCPU(), m.CPU, m.Kernel, m.Disk, m.Load, runtime.Version())
+	fmt.Fprintln(&b, r.machine)
+	fmt.Fprintf(&b, "- Keys of 16 bytes, values of %d, chosen at random; the engine's defaults (merges read 8 MiB/s, and more if dead bytes come faster).\n", valueBytes)
 	if len(r.latencies) > 0 {
 		b.WriteString("\nOne goroutine gets and one puts, turn by turn without and with a merge. Busy: as fast as they can. Steady: at a fixed rate. The time of an operation counts from when it was due, so a stall counts for every operation that it delays. The time that the system takes to wake a sleeping goroutine counts too. The target is a ratio of at most 2.\n\n")
 		b.WriteString("| load | operation | without: p50, µs | p99 | p99.9 | max | merging: p50, µs | p99 | p99.9 | max | p99 ratio |\n|---|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|\n")
@@ -46,13 +42,6 @@ func (r *report) markdown() string {
 		b.WriteString("\nAll keys are overwritten at random, several times over. Space amplification is the size of all segments and hints, divided by the size of the live records. It is measured once there have been twice as many overwrites as keys. The target is at most 2. The reserve for merges on a full disk comes on top.\n\n")
 		b.WriteString("| load | puts/s | space amplification, mean | highest | reserve, MiB | write amplification |\n|---|---:|---:|---:|---:|---:|\n")
 		for _, f := range r.spaces {
-			b.WriteString(f.row())
-		}
-	}
-	if len(r.passings) > 0 {
-		fmt.Fprintf(&b, "\n%d keys of 20 bytes stay, with values of %d bytes. %d others with values of 100 bytes come and go beside them. Disk is segments and hints, without the reserve. Before: only the keys that stay. After: the others are gone, and merges have nothing left to do. The targets are at most 2 for disk, and 1.3 for memory.\n\n", o.keys, o.value, o.passing)
-		b.WriteString("| load | seconds | disk before, MiB | after | ratio | deletes after, MiB | reserve before, after | memory before, MiB | after | ratio | opened again |\n|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|\n")
-		for _, f := range r.passings {
 			b.WriteString(f.row())
 		}
 	}

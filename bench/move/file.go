@@ -15,7 +15,7 @@ import (
 	"github.com/raftcask/raftcask/internal/rig"
 )
 
-// copies has the two imports. Of a row, only ready and peakKiB are set.
+// copies has the two imports. Of a row, only ready and peakBytes are set.
 type copies struct{ server, file row }
 
 // compareFile imports the same data twice, each time into a new cluster.
@@ -35,7 +35,7 @@ func compareFile(ctx context.Context, o options) (c copies, err error) {
 	if c.server, err = importOnce(ctx, o, "redis://"+old.Options().Addr); err != nil {
 		return c, err
 	}
-	c.file, err = importOnce(ctx, o, filepath.Join(all.dir, "dump.rdb"))
+	c.file, err = importOnce(ctx, o, filepath.Join(all.running[0].Leader.Dir, "dump.rdb"))
 	return c, err
 }
 
@@ -65,7 +65,7 @@ func importOnce(ctx context.Context, o options, source string) (r row, err error
 
 func fileSection(o options, c copies) string {
 	line := func(source string, r row) string {
-		return fmt.Sprintf("| %s | %d | %d | %.1f | %d |\n", source, o.keys, o.queue, r.ready.Seconds(), r.peakKiB>>10)
+		return fmt.Sprintf("| %s | %d | %d | %.1f | %d |\n", source, o.keys, o.queue, r.ready.Seconds(), r.peakBytes>>20)
 	}
 	return "\n## An RDB file\n\n`import` without `--follow`, while nobody writes.\n\n" +
 		"| source | keys | jobs | s | command's peak, MiB |\n|---|--:|--:|--:|--:|\n" +

@@ -16,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 	"github.com/raftcask/raftcask/internal/rig"
 )
 
@@ -25,11 +26,11 @@ const sampleEvery = 47 * time.Millisecond // shares no rhythm with the writes or
 type servers struct {
 	options
 	dir     string
-	running []*rig.Process
+	running []*testbed.Cluster
 	clients []*redis.Client
 }
 
-// run fills a Redis, and moves its data into a new cluster.
+// run fills a Redis, moves its data into a new cluster, and from there into another Redis.
 func run(ctx context.Context, o options, s size) (rows []row, err error) {
 	all := &servers{options: o}
 	if all.dir, err = os.MkdirTemp(o.Dir, "raftcask-bench-"); err != nil {
@@ -48,8 +49,8 @@ func run(ctx context.Context, o options, s size) (rows []row, err error) {
 		return nil, err
 	}
 	in, err := all.move(ctx, row{size: s, verb: "import"}, old, old, cluster)
-	if err != nil || !s.back {
-		return []row{in}, err
+	if err != nil {
+		return nil, err
 	}
 	fresh, err := all.startRedis(ctx, o.port+51)
 	if err != nil {
@@ -60,32 +61,29 @@ func run(ctx context.Context, o options, s size) (rows []row, err error) {
 }
 
 func (s *servers) startCluster(ctx context.Context) (*redis.Client, error) {
-	return s.start(ctx, s.port, s.Bin, "dev", "--dir", filepath.Join(s.dir, "nodes"), "--resp-port", strconv.Itoa(s.port))
+	return s.start(ctx, testbed.Options{Bin: s.Bin, Port: s.port})
 }
 
 func (s *servers) startRedis(ctx context.Context, port int) (*redis.Client, error) {
-	return s.start(ctx, port, "redis-server", "--bind", "127.0.0.1", "--port", strconv.Itoa(port), "--dir", s.dir, "--save", "")
+	return s.start(ctx, testbed.Options{System: testbed.Redis, Bin: "redis-server", Port: port, Single: true, Flags: []string{"--appendonly", "no"}})
 }
 
-// start returns a client when the server has said that it is ready, and can hold a list.
-func (s *servers) start(ctx context.Context, port int, name string, args ...string) (*redis.Client, error) {
-	p, err := rig.StartLogged(exec.Command(name, args...), filepath.Join(s.dir, fmt.Sprint(port, ".log")))
+// start returns a client of the first node.
+func (s *servers) start(ctx context.Context, setup testbed.Options) (*redis.Client, error) {
+	setup.Dir = filepath.Join(s.dir, strconv.Itoa(setup.Port))
+	cluster, err := testbed.Start(ctx, setup)
 	if err != nil {
 		return nil, err
 	}
-	c := redis.NewClient(&redis.Options{Addr: fmt.Sprint("127.0.0.1:", port), ReadTimeout: time.Minute, MaxRetries: -1})
-	s.running, s.clients = append(s.running, p), append(s.clients, c)
-	return c, p.Await(ctx, time.Minute, func() error {
-		if said := "\n" + p.Output(); !strings.Contains(said, "\nready") && !strings.Contains(said, "Ready to accept") {
-			return errors.New("it is not ready: are its ports free?")
-		}
-		return c.LLen(ctx, queueKey).Err()
-	})
+	c := redis.NewClient(&redis.Options{Addr: cluster.Nodes[0].RespAddr, ReadTimeout: time.Minute, MaxRetries: -1})
+	s.running, s.clients = append(s.running, cluster), append(s.clients, c)
+	return c, nil
 }
 
 func (s *servers) stop() (err error) {
-	for i, p := range s.running {
-		err = errors.Join(err, s.clients[i].Close(), p.Stop(time.Minute))
+	for i, cluster := range s.running {
+		err = errors.Join(err, s.clients[i].Close())
+		cluster.Close()
 	}
 	return errors.Join(err, os.RemoveAll(s.dir))
 }
@@ -120,16 +118,13 @@ func (s *servers) move(ctx context.Context, r row, other, from, to *redis.Client
 		return r, errors.Join(err, errors.New(p.Tail()))
 	}
 	r.pause = time.Since(began)
-	r.load, _, _ = strings.Cut(machine.Describe(ctx, s.dir).Load, ",")
 	return r, sameQueue(ctx, from, to)
 }
 
 // watch notes the memory of the command until a condition holds.
 func (r *row) watch(ctx context.Context, p *rig.Process, done func() (bool, error)) error {
 	for ; p.Running() && ctx.Err() == nil; time.Sleep(sampleEvery) {
-		text, _ := machine.Field(fmt.Sprintf("/proc/%d/status", p.PID()), "RssAnon")
-		kiB, _ := strconv.Atoi(strings.TrimSuffix(text, " kB")) // 0 if it has just ended
-		r.peakKiB = max(r.peakKiB, kiB)
+		r.peakBytes = max(r.peakBytes, machine.MemoryBytes(p.PID()))
 		if over, err := done(); over || err != nil {
 			return err
 		}

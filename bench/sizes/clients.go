@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/client"
 )
 
@@ -23,8 +24,8 @@ const (
 	pipelined   = 8    // MSETs that are on their way
 )
 
-// keyForm says what the keys look like: counted ones of 16 bytes if it is 0, and otherwise random ones
-// of that length, which have nothing in common.
+// keyForm says what the keys look like: counted ones of 16 bytes if it is 0, and otherwise random
+// ones of that length, which have nothing in common.
 type keyForm int
 
 // minRandomBytes keeps random keys distinct: their first 16 digits are a permutation of the number.
@@ -105,11 +106,11 @@ type writes struct {
 // write lets clients set random ones of the first n keys, each with a suffix.
 func write(ctx context.Context, to *node, n int, suffix string, d time.Duration) (w writes, err error) {
 	var clients errgroup.Group
-	before := to.processorTime()
+	before := machine.ProcessorTime(to.PID())
 	took, keys, began := make([][]time.Duration, writers), make([][]string, writers), time.Now()
 	for i := range writers {
 		clients.Go(func() error {
-			c, err := dial(ctx, to.addr())
+			c, err := dial(ctx, to.RespAddr)
 			if err != nil {
 				return err
 			}
@@ -125,7 +126,7 @@ func write(ctx context.Context, to *node, n int, suffix string, d time.Duration)
 	err = clients.Wait()
 	w.took, w.keys = slices.Concat(took...), slices.Concat(keys...)
 	w.perSecond = float64(len(w.took)) / time.Since(began).Seconds()
-	w.micros = (to.processorTime() - before).Seconds() * 1e6 / float64(len(w.took))
+	w.micros = (machine.ProcessorTime(to.PID()) - before).Seconds() * 1e6 / float64(len(w.took))
 	slices.Sort(w.took)
 	return w, err
 }

@@ -1,7 +1,7 @@
-// Command sizes measures one node that grows to 1, 10 and 100 million small keys: its memory, its
+// Command sizes measures one node that grows to one and to ten million small keys: its memory, its
 // disk, its writes, and the time that a restart takes.
 //
-//	go run ./sizes -raftcask ../bin/raftcask -keys 1000000,10000000
+//	go run ./sizes -raftcask ../bin/raftcask -keys 1000000,10000000,100000000
 //
 // With -random, the keys have nothing in common, as the ids of sessions.
 //
@@ -21,6 +21,7 @@ import (
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/bench/internal/program"
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
 type options struct {
@@ -44,10 +45,10 @@ func main() { os.Exit(program.Run(os.Args[1:], os.Stdout, os.Stderr, parse, meas
 
 func parse(args []string, stderr io.Writer) (o options, err error) {
 	f := o.Flags("sizes", "about 100 bytes for each key", stderr)
-	f.IntVar(&o.port, "port", 18379, "RESP port of the node, which also takes the three ports after it")
+	f.IntVar(&o.port, "port", 18379, "the first of the ports that the node takes")
 	f.DurationVar(&o.writeTime, "time", 3*time.Second, "length of each load of writes")
 	f.IntVar(&o.random, "random", 0, "use random keys of this many bytes, at least 16, instead of counted ones")
-	sizes := f.String("keys", "1000000,10000000,100000000", "numbers of keys, ascending")
+	sizes := f.String("keys", "1000000,10000000", "numbers of keys, ascending")
 	if err := f.Parse(args); err != nil {
 		return o, err
 	}
@@ -72,21 +73,25 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	host := machine.Describe(ctx, dir)
-	n := &node{bin: o.Bin, dir: dir, port: o.port, form: keyForm(o.random)}
-	defer n.end(syscall.SIGKILL)
-	if _, err := n.start(ctx); err != nil {
+	// With --leader-wait 0, the node refuses what it cannot answer yet, so await can sample its
+	// memory meanwhile.
+	flags := []string{"--leader-wait", "0", "--max-memory", "0"}
+	c, err := testbed.Start(ctx, testbed.Options{Bin: o.Bin, Dir: dir, Port: o.port, Single: true, Flags: flags})
+	if err != nil {
 		return err
 	}
+	defer c.Close()
+	n := &node{c.Leader, keyForm(o.random)}
 	var results []result
 	loaded := 0
 	for _, keys := range o.sizes {
 		r := result{keys: keys}
 		fmt.Fprintf(stdout, "loading %d keys\n", keys)
-		before := n.processorTime()
-		if err := load(ctx, n.addr(), n.form, loaded, keys); err != nil {
+		before := machine.ProcessorTime(n.PID())
+		if err := load(ctx, n.RespAddr, n.form, loaded, keys); err != nil {
 			return fmt.Errorf("load %d keys: %w", keys, err)
 		}
-		r.loadMicros, loaded = (n.processorTime()-before).Seconds()*1e6/float64(keys-loaded), keys
+		r.loadMicros, loaded = (machine.ProcessorTime(n.PID())-before).Seconds()*1e6/float64(keys-loaded), keys
 		syscall.Sync() // the load must not slow the writes down
 		fmt.Fprintf(stdout, "measuring %d keys\n", keys)
 		if err := r.measure(ctx, n, o.writeTime); err != nil {
@@ -104,7 +109,7 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 
 // measure leaves the node running, with the keys that it had.
 func (r *result) measure(ctx context.Context, n *node, writeTime time.Duration) (err error) {
-	r.memoryBytes = n.memoryBytes()
+	r.memoryBytes = machine.MemoryBytes(n.PID())
 	if r.diskBytes, err = n.diskBytes(); err != nil {
 		return err
 	}
@@ -120,19 +125,19 @@ func (r *result) measure(ctx context.Context, n *node, writeTime time.Duration) 
 	if r.killed, err = n.restart(ctx, syscall.SIGKILL); err != nil {
 		return err
 	}
-	return removeCreated(ctx, n.addr(), r.creating.keys, r.keys)
+	return removeCreated(ctx, n.RespAddr, r.creating.keys, r.keys)
 }
 
 func report(o options, host machine.Machine, results []result) string {
 	var b strings.Builder
-	keys, command := "`"+keyForm(0).key(0)+"` and the following ones", "make bench-sizes"
+	keys := "`" + keyForm(0).key(0) + "` and the following ones"
 	if o.random > 0 {
-		keys, command = fmt.Sprintf("%d random hex digits", o.random), fmt.Sprintf("go run ./sizes -random %d", o.random)
+		keys = fmt.Sprintf("%d random hex digits", o.random)
 	}
 	fmt.Fprintf(&b, "# Sizes\n\nOne node grows through these sizes. Its keys are %s, and its values have %d bytes. "+
 		"Then %d clients write to random places for %v, and every write is synced. The clients share the machine with the node. The page cache is not dropped.\n\n",
 		keys, len(value), writers, o.writeTime)
-	fmt.Fprintf(&b, "`%s`, commit %s; %s; %s; disk %s; load before the run %s.\n\n", command, host.Commit, host.CPU, host.Kernel, host.Disk, host.Load)
+	fmt.Fprintf(&b, "%v\n\n", host)
 	row := func(name string, cell func(r result) string) {
 		b.WriteString("| " + name)
 		for _, r := range results {

@@ -7,6 +7,9 @@
 //	r, err = datadir.Recover(dir)                      // makes a new cluster from one node's data
 //	r, err = datadir.Restore(ctx, backup, dir, "n1")   // makes a new cluster from a backup
 //
+// This package is a part of the server, and is not meant for applications. They use the packages
+// client, bitcask and node.
+//
 // The files:
 //
 //	<dir>/LOCK                    held by the process that uses the directory

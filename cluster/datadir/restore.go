@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime"
 
 	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
@@ -113,6 +114,9 @@ func isHalfRestored(fs vfs.FS, dir string) bool {
 func undoRestore(fs vfs.FS, dir string, made []string) error {
 	if err := removeRestored(fs, dir); err != nil {
 		return err
+	}
+	if runtime.GOOS == "windows" { // it cannot remove a held lock file, and the next restore ignores that file
+		return nil
 	}
 	if err := vfs.RemoveAll(fs, filepath.Join(dir, dirLock)); err != nil {
 		return err

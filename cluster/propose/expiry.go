@@ -67,6 +67,16 @@ func (p *Proposer) deleteExpired(ctx context.Context, keys [][]byte, ticks tickD
 	for _, key := range keys {
 		size += int64(len(key))
 	}
+	p.rehearseSweep(ctx, len(keys), func(tx *Tx, i int) {
+		switch {
+		case keyspace.IsFieldTimer(keys[i]):
+			tx.sweepFields(keys[i], new(fieldsStep/min(i+1, fieldsStep))) // later hashes get what is left
+		case keyspace.IsTimer(keys[i]):
+			tx.expireLease(keys[i], 0)
+		default:
+			tx.Lookup(keys[i])
+		}
+	})
 	deleted, room := len(keys), fieldsStep
 	var stopAt time.Time
 	errs := p.Offer(ctx, Proposal{N: len(keys), Bytes: size, Eval: func(tx *Tx, i int) {

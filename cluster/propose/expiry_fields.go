@@ -6,6 +6,7 @@ package propose
 import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/sys/threshold"
 )
 
 const (
@@ -32,7 +33,7 @@ func (tx *Tx) expireFields(key []byte) {
 	}
 	room := tx.fieldRoom
 	if room == nil {
-		room = new(fieldsInPassing)
+		room = new(threshold.Count(fieldsInPassing))
 	}
 	writer, expiring := tx.overlay.writer, tx.expiring
 	defer func() { tx.overlay.writer, tx.expiring = writer, expiring }()

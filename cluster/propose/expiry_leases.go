@@ -12,6 +12,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/leaseclock"
+	"github.com/raftcask/raftcask/internal/data/txenv"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -81,7 +82,8 @@ func (p *Proposer) tickLeaseClock(ctx context.Context, ticks *tickDelays) bool {
 	}
 	longest := ticks.longestCommit(began)
 	errs := p.Propose(ctx, 1, 0, func(tx *Tx, _ int) {
-		tx.refuse(command.TickSlowLeaseClock(ticking{tx, p}, spares, min(p.slowCommit(), longest)))
+		txenv.Find(tx).Leases = ticking{tx, p}
+		tx.refuse(command.TickSlowLeaseClock(tx, spares, min(p.slowCommit(), longest)))
 	})
 	now := time.Now()
 	if took := now.Sub(began); took >= ticks.took || now.Sub(ticks.tookAt) > tickMemory {
@@ -122,7 +124,7 @@ func (p *Proposer) longestRest() int64 {
 	return leaseclock.RestFor(it.ExpireAt - p.store.Now())
 }
 
-// ticking is the transaction of a tick.
+// ticking is the txenv.Leases of a tick.
 type ticking struct {
 	*Tx
 	proposer *Proposer

@@ -16,6 +16,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/tree"
+	"github.com/raftcask/raftcask/internal/sys/threshold"
 )
 
 const (
@@ -35,7 +36,7 @@ func (p *Proposer) stage(ctx context.Context, l *long, oldTrees map[tree.ID]bool
 	for _, leaves := range trees {
 		for len(leaves) > 0 {
 			n, size := 0, 0
-			for ; n < len(leaves) && size < stageBytes; n++ {
+			for ; n < len(leaves) && size < threshold.Bytes(stageBytes); n++ {
 				size += leaves[n].bytes()
 			}
 			holder, err := p.stageLeaves(ctx, l, leaves[:n], size)
@@ -52,7 +53,7 @@ func (p *Proposer) stage(ctx context.Context, l *long, oldTrees map[tree.ID]bool
 
 // takeLeaves removes the effects that may go ahead from an entry, and returns them by their trees.
 func takeLeaves(e *entry, oldTrees map[tree.ID]bool) map[tree.ID][]effect {
-	if e.clears || e.size < leastStagedBytes { // a Clear would delete them
+	if e.clears || e.size < threshold.Bytes(leastStagedBytes) { // a Clear would delete them
 		return nil
 	}
 	newLeaf := func(ef *effect) (tree.ID, bool) {
@@ -68,7 +69,7 @@ func takeLeaves(e *entry, oldTrees map[tree.ID]bool) map[tree.ID][]effect {
 	trees := map[tree.ID][]effect{}
 	e.effects = slices.DeleteFunc(e.effects, func(ef effect) bool {
 		id, ok := newLeaf(&ef)
-		if ok = ok && sizes[id] >= leastStagedBytes; ok {
+		if ok = ok && sizes[id] >= threshold.Bytes(leastStagedBytes); ok {
 			trees[id], e.size = append(trees[id], ef), e.size-ef.bytes()
 		}
 		return ok

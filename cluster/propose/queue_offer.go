@@ -3,7 +3,6 @@ package propose
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/raftcask/raftcask/internal/sys/wait"
@@ -82,7 +81,7 @@ func (p *Proposer) Offer(ctx context.Context, o Proposal) []error {
 	case <-r.done:
 	case <-ctx.Done():
 		cause := CauseText(ctx.Err())
-		if r.abandon(fmt.Errorf("%w: %s while the operation was queued", ErrNotApplied, cause), cause) {
+		if r.abandon(gaveUp(ctx, "while the operation was queued"), cause) {
 			p.queue.forget(r)
 			p.noteAbandoned(r)
 			return r.errs

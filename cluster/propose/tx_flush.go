@@ -13,6 +13,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/note"
+	"github.com/raftcask/raftcask/internal/sys/threshold"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -113,13 +114,14 @@ func (s *stalePass) step(ctx context.Context, p *Proposer) (more bool) {
 	}
 	var keys [][]byte
 	size := 0
-	for more := true; more; more = s.cursor != 0 && len(keys) < staleStep && size < staleStepBytes {
+	for more := true; more; more = s.cursor != 0 && len(keys) < staleStep && size < threshold.Bytes(staleStepBytes) {
 		s.cursor = p.store.ScanKeys(s.cursor, staleStep/8, func(key []byte, it bitcask.Item) {
 			if it.ExpireAt == bitcask.Flushed {
 				keys, size = append(keys, bytes.Clone(key)), size+len(key)
 			}
 		})
 	}
+	p.rehearseSweep(ctx, len(keys), func(tx *Tx, i int) { tx.Lookup(keys[i]) })
 	if len(keys) > 0 && p.Propose(ctx, 1, int64(size), func(tx *Tx, _ int) { tx.removeStale(keys) }) != nil {
 		s.failed = true
 		return false

@@ -56,10 +56,11 @@ func (p presence) bytes(key string) int64 {
 // growth is what an operation does to the index. Deletions count negatively.
 type growth struct {
 	bytes      int64
-	records    int64  // the part of bytes that is not for expiry times
-	tombstones int64  // the part of bytes that notes the deletion of etcd's keys
-	deletesKey bool   // of a client
-	trash      string // the key of a record of trash that it leaves, if any
+	records    int64 // the part of bytes that is not for expiry times
+	tombstones int64 // the part of bytes that notes the deletion of etcd's keys
+	deletesKey bool  // of a client
+	trash      bool  // it leaves a record of trash
+	etcd       bool  // it changes etcd's keys
 }
 
 func (tx *Tx) growth() (g growth) {
@@ -68,11 +69,12 @@ func (tx *Tx) growth() (g growth) {
 		e := &p.entry.effects[p.i]
 		g.bytes += change(key, before, e.presence())
 		g.records += change(key, min(before, lasting), min(e.presence(), lasting))
+		g.etcd = g.etcd || strings.HasPrefix(key, keyspace.EtcdPrefix)
 		switch {
 		case e.deleted:
 			g.deletesKey = g.deletesKey || before != absent && !e.expired && !e.stale && isClientKey(key)
 		case e.kind == keyspace.Trash:
-			g.trash = strings.Clone(key)
+			g.trash = true
 		case before == absent && mvcc.IsTombstone(key, e.value):
 			g.tombstones += lasting.bytes(key)
 			g.deletesKey = true

@@ -179,6 +179,40 @@ func TestWriteWaitsWhileGarbageCanMakeRoom(t *testing.T) {
 	}
 }
 
+func TestTrickleOfGarbageHoldsNoWrite(t *testing.T) {
+	for _, garbage := range []string{"DEL few", "PEXPIRE few 1", "PEXPIRE session 1"} {
+		synctest.Test(t, func(t *testing.T) {
+			p, _, m := testProposerWithMemory(t, 0)
+			pushJobs(t, p, "few", 30)
+			must(t, offer(p, "SET session 1"))
+			fillPastTheSecondLimit(t, p, m)
+			m.limit.Store(m.Used() - 200)
+			must(t, attemptLines(p, garbage))
+			time.Sleep(time.Second)
+			if err := attemptLines(p, "SET new 1"); !errors.Is(err, ErrNoMemory) {
+				t.Errorf("after %s: %v", garbage, err)
+			}
+		})
+	}
+}
+
+func TestManyExpiredKeysHoldAWriteOnlyIfTheyCanMakeRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, _, m := testProposerWithMemory(t, 0)
+		for i := range 200 {
+			must(t, offer(p, fmt.Sprintf("SET session:%d 1 PX 500", i)))
+		}
+		fillPastTheSecondLimit(t, p, m)
+		time.Sleep(time.Second)
+		for limit, want := range map[int64]error{m.Used(): errAwaitsRoom, m.Used() / 2: ErrNoMemory} {
+			m.limit.Store(limit)
+			if err := attemptLines(p, "SET new 1"); !errors.Is(err, want) {
+				t.Errorf("with %d of %d bytes: %v, want %v", m.Used(), limit, err, want)
+			}
+		}
+	})
+}
+
 func TestGarbageThatStaysDoesNotHoldWritesForEver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, _, m := testProposerWithMemory(t, 0)

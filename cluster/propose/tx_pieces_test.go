@@ -68,11 +68,10 @@ func TestReadOfABitmapShowsTheValueOfItsRevision(t *testing.T) {
 	}
 }
 
-func TestStringInPiecesKeepsToTheLimitForValues(t *testing.T) {
+func TestStringInPiecesKeepsToTheLimitForBitmaps(t *testing.T) {
 	p, _ := testProposer(t, nil)
 	mustAll(t, do(p, put(string(keyspace.Level), "5")))
-	limit := 0
-	mustAll(t, do(p, func(tx *Tx, _ int) { limit = tx.maxValue }))
+	const limit = 64 << 20
 	mustSend(t, p, "SETBIT", "b", strconv.Itoa(8*limit-1), "1")
 	if reply := send(p, "APPEND", "b", "x"); !reply.IsErr() {
 		t.Errorf("APPEND answers %v", reply)

@@ -1,4 +1,4 @@
-// Command raftcask is a replicated key-value store that speaks the Redis protocol.
+// Command raftcask is a replicated key-value store with the protocols of Redis, etcd and Consul.
 //
 //	go install github.com/raftcask/raftcask/cmd/raftcask@latest
 //	raftcask dev

@@ -7,6 +7,9 @@
 //	refused := user.Check(spec, args)       // nil: the user may run the command
 //	users, err = users.Set("alice", rules)  // a new value; the old one is not modified
 //
+// This package is a part of the server, and is not meant for applications. They use the packages
+// client, bitcask and node.
+//
 // The text has a line for each user, in the format of ACL LIST and of Redis's ACL files:
 //
 //	user alice on #pbkdf2$c2FsdA$aGFzaA ~orders:* %R~prices:* resetchannels -@all +@read +set
@@ -147,7 +150,7 @@ func (u *Users) Set(name string, rules []string) (*Users, error) {
 	before := user.sizes()
 	for _, rule := range rules {
 		if err := user.apply(rule); err != nil {
-			return nil, fmt.Errorf("Error in ACL SETUSER modifier '%.1024s': %w", rule, err) //nolint:staticcheck // Redis's text
+			return nil, fmt.Errorf("Error in ACL SETUSER modifier '%.1024s': %w", rule, err) // Redis's text
 		}
 		if err := user.checkGrowth(before); err != nil {
 			return nil, err

@@ -9,20 +9,24 @@ import (
 	"strings"
 )
 
-// These refusals have etcd's texts, because its clients compare them.
-var (
-	errNoRootUser   = errors.New("etcdserver: root user does not exist")
-	errNoRootRole   = errors.New("etcdserver: root user does not have root role")
-	errUserExists   = errors.New("etcdserver: user name already exists")
-	errUserEmpty    = errors.New("etcdserver: user name is empty")
-	errNoUser       = errors.New("etcdserver: user name not found")
-	errRoleExists   = errors.New("etcdserver: role name already exists")
-	errNoRole       = errors.New("etcdserver: role name not found")
-	errRoleEmpty    = errors.New("etcdserver: role name is empty")
-	errNotGranted   = errors.New("etcdserver: role is not granted to the user")
-	errNotPermitted = errors.New("etcdserver: permission is not granted to the role")
-	errManagement   = errors.New("etcdserver: invalid auth management")
-	errNotYours     = errors.New("etcdserver: permission denied")
+// etcdError is a refusal with etcd's own text, which its clients compare.
+type etcdError string
+
+func (e etcdError) Error() string { return "etcdserver: " + string(e) }
+
+const (
+	errNoRootUser   = etcdError("root user does not exist")
+	errNoRootRole   = etcdError("root user does not have root role")
+	errUserExists   = etcdError("user name already exists")
+	errUserEmpty    = etcdError("user name is empty")
+	errNoUser       = etcdError("user name not found")
+	errRoleExists   = etcdError("role name already exists")
+	errNoRole       = etcdError("role name not found")
+	errRoleEmpty    = etcdError("role name is empty")
+	errNotGranted   = etcdError("role is not granted to the user")
+	errNotPermitted = etcdError("permission is not granted to the role")
+	errManagement   = etcdError("invalid auth management")
+	errNotYours     = etcdError("permission denied")
 )
 
 // maxRoles limits the roles of one user, whose rights each node works out after each change.
@@ -78,7 +82,7 @@ func (u *Users) ChangeEtcd(args []string) (*Users, error) {
 	if err == nil {
 		u, err = u.checked(newUsers(c.users.byName, c.users.etcd))
 	}
-	if err != nil && !strings.HasPrefix(err.Error(), "etcdserver: ") {
+	if err != nil && !errors.As(err, new(etcdError)) {
 		err = fmt.Errorf("raftcask: %w", err)
 	}
 	return u, err

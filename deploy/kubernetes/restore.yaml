@@ -1,4 +1,5 @@
 # Makes the volume of the first node from the backup. Apply it before the nodes exist; docs/kubernetes.md has the steps.
+# The backup is on the claim raftcask-backup. For s3://BUCKET/PREFIX, take restore-bucket.yaml.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

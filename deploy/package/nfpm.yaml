@@ -9,7 +9,7 @@ maintainer: The raftcask authors
 homepage: https://github.com/raftcask/raftcask
 license: Apache-2.0
 description: |
-  Replicated key-value store that speaks the Redis protocol
+  Replicated key-value store with the protocols of Redis, etcd and Consul
   An OK means that a majority of the nodes has the write on disk.
 rpm:
   buildhost: localhost
@@ -34,6 +34,8 @@ contents:
   - {src: completions/raftcask.zsh, dst: /usr/share/zsh/site-functions/_raftcask, packager: rpm}
   - {src: LICENSE, dst: /usr/share/doc/raftcask/copyright, packager: deb}
   - {src: LICENSE, dst: /usr/share/licenses/raftcask/LICENSE, type: license, packager: rpm}
+  - {src: THIRD_PARTY_LICENSES, dst: /usr/share/raftcask/THIRD_PARTY_LICENSES, packager: deb}
+  - {src: THIRD_PARTY_LICENSES, dst: /usr/share/licenses/raftcask/THIRD_PARTY_LICENSES, type: license, packager: rpm}
 scripts:
   postinstall: postinstall
   preremove: preremove

@@ -89,7 +89,11 @@ func (c *Client) waitWhilePaused(calls []command.Call) bool {
 	return true
 }
 
-// mayWrite is false for scripts that may only read, although the leader runs them as writes.
+// mayWrite is false for scripts and transactions that only read, although the leader runs them among
+// the writes.
 func mayWrite(call command.Call) bool {
+	if call.Spec == transaction {
+		return slices.ContainsFunc(call.Queued(), mayWrite)
+	}
 	return call.Spec.Class == command.Write && (!call.Spec.Script || !slices.Contains(call.Spec.Flags, "readonly"))
 }

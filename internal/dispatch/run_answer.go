@@ -88,6 +88,8 @@ func (c *Client) answer(r Request) command.Reply {
 		return c.d.stats.histogram(args[2:])
 	case "latency|latest", "latency|history": // as in Redis, which by default records nothing for them
 		return command.Array()
+	case "module|list":
+		return command.Array()
 	case "latency|reset":
 		return command.Int(0)
 	case "client|pause":

@@ -3,7 +3,6 @@ package dispatch
 import (
 	"context"
 	"errors"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -46,7 +45,7 @@ func TestWriteBeforeRangesIsNotAppliedAfterItsClientGaveUp(t *testing.T) {
 		begin := time.Now()
 		c.Add(&b, c.admit("INCR n"))
 		for range 8 {
-			if refused := c.Add(&b, c.admit("RANGE k")); refused == nil || !strings.Contains(refused.Text(), "no leader has answered") {
+			if refused := c.Add(&b, c.admit("RANGE k")); refused == nil || refused.Outcome() != command.OutcomeNoLeader {
 				t.Fatalf("RANGE got %v", refused)
 			}
 		}

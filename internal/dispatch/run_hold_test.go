@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/refusal"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -44,6 +45,19 @@ func TestWorkerGetsNoErrorFromASlowLeaderBeforeTheWaitIsOver(t *testing.T) {
 		}
 		quick(connect(t, d)).begin("INCR n").gets(tryAgain, 1300*time.Millisecond)
 		connect(t, d).begin("INCR n").gets(tryAgain, testWait+time.Millisecond)
+		p := connect(t, d).begin("INCR n")
+		p.waitsFor(testWait - time.Second)
+		f.set(func() { f.refuse = nil })
+		p.gets("(integer) 1", 100*time.Millisecond)
+	})
+}
+
+func TestNodeThatCannotReachItsLeaderWaitsAsOneThatHasNone(t *testing.T) {
+	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+		f.refuse = func(command.Call) *command.Reply {
+			return new(command.NotApplied(refusal.Unreached.Text("n1", "there:1")))
+		}
+		quick(connect(t, d)).begin("INCR n").gets(tryAgain, 1300*time.Millisecond)
 		p := connect(t, d).begin("INCR n")
 		p.waitsFor(testWait - time.Second)
 		f.set(func() { f.refuse = nil })

@@ -125,7 +125,12 @@ func (c *call) authenticate(r *pb.AuthenticateRequest) (*pb.AuthenticateResponse
 		return !s.client.Etcd().Required() && (!exists || s.client.Etcd().Ignores(r.Name))
 	}
 	if needless() {
-		if c.freshen(); needless() { // another node may just have enabled logins
+		if fresh := c.freshen(); !fresh { // another node may just have enabled logins
+			if refused := s.client.AwaitUsers(); refused != nil {
+				return nil, errorOf(refused)
+			}
+		}
+		if needless() {
 			return nil, rpctypes.ErrGRPCAuthNotEnabled
 		}
 	}

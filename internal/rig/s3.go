@@ -67,7 +67,11 @@ func StartS3(ctx context.Context, addr, dir string) (*Process, error) {
 }
 
 // S3Env returns the whole environment of a process that uses the S3 server at a URL. It has no
-// setting of the machine, so the process can reach no other store.
+// setting of the machine, and the server is its proxy for every address but loopback. So the
+// process can reach no other host, even if it ignores the endpoint.
 func S3Env(url, home string) []string {
-	return []string{"HOME=" + home, "TMPDIR=" + os.TempDir(), "AWS_ENDPOINT_URL=" + url, "AWS_REGION=us-east-1", "AWS_ACCESS_KEY_ID=" + S3AccessKey, "AWS_SECRET_ACCESS_KEY=" + S3SecretKey}
+	return []string{
+		"HOME=" + home, "TMPDIR=" + os.TempDir(), "HTTP_PROXY=" + url, "HTTPS_PROXY=" + url,
+		"AWS_ENDPOINT_URL=" + url, "AWS_REGION=us-east-1", "AWS_ACCESS_KEY_ID=" + S3AccessKey, "AWS_SECRET_ACCESS_KEY=" + S3SecretKey,
+	}
 }

@@ -227,7 +227,7 @@ func wrongRequestsWriteNothing(a *api) {
 		{"PUT /v1/kv/%00raftcask:users", "", "400 …reserved"},
 		{"GET /v1/kv/%00raftcask:L%23", "", "400 …reserved"},
 		{"POST /v1/kv/k", "", "405 …"},
-		{"DELETE /v1/kv/?recurse", "", "400 …FLUSHALL…"},
+		{"DELETE /v1/kv/?recurse", "", "400 …FLUSHDB…"},
 		{"DELETE /v1/kv/k?recurse=false", "", "400 recurse has no value…"},
 		{"GET /v1/kv/k?index=1&wait=5", "", "400 Invalid wait…"},
 		{"GET /v1/kv/k?stale&consistent", "", "400 …"},

@@ -98,6 +98,6 @@ func countDropped(registry prometheus.Registerer, log string, dropped func() uin
 	}
 	registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "raftcask_log_lines_dropped_total", ConstLabels: prometheus.Labels{"log": log},
-		Help: "Lines that the log (main) or the file of --audit-log (audit) has not got, because it hung or failed.",
+		Help: "Lines dropped from the log (main) or from --audit-log (audit), because writing hung or failed.",
 	}, func() float64 { return float64(dropped()) }))
 }

@@ -118,6 +118,8 @@ func (g *Guest) Addr(setting string) string {
 		return s.advertised.resp
 	case "http-addr":
 		return s.advertised.http
+	case "sentinel-addr":
+		return s.advertised.sentinel
 	case "peer-addr":
 		return s.advertised.peer
 	case "gossip-addr":
@@ -142,12 +144,26 @@ func (g *Guest) Dial(ctx context.Context) (net.Conn, error) {
 // two nodes that try at the same moment stop each other.
 const initPause = 400 * time.Millisecond
 
+// Join may list only a minority of a living cluster, so a new node first waits whether that cluster
+// contacts it. Members look for a lost one about once a second. Off loopback, each silent machine
+// delays that by 2 s, and members of release 0.8 pause for up to 7.5 s.
+const (
+	listenOnLoopback = 3 * time.Second
+	listenOnNetwork  = 10 * time.Second
+)
+
 // initCluster founds a cluster when all nodes of Join have met, unless one of them knows a cluster.
 func (s *Server) initCluster(ctx context.Context) {
 	node := s.node.Load()
 	if node.ClusterID() != "" {
 		return
 	}
+	listen := listenOnNetwork
+	if Loopback(s.cfg.Gossip.Bind) {
+		listen = listenOnLoopback
+	}
+	s.lacks.Store(new(fmt.Sprintf("it waits %v for an existing cluster to contact it", listen)))
+	wait.For(ctx, listen)
 	for wait.For(ctx, initPause/2+rand.N(initPause)) {
 		result, err := node.Init(ctx, 0)
 		if strings.HasPrefix(result.Message, "founded") { // it may be a mistake, if volumes are not mounted

@@ -109,6 +109,8 @@ func (s *Server) await(ctx context.Context) (*restart, error) {
 		s.log.Info("the node has left its cluster")
 		wait.For(ctx, leftLinger)
 		return nil, nil
+	case <-s.removed:
+		return nil, nil
 	case healing := <-s.heal:
 		return &restart{healing: &healing}, nil
 	case err = <-s.fatal:
@@ -156,7 +158,7 @@ func open(ctx context.Context, cfg Config, last *Server, why restart) (*Server, 
 		}
 		s := &Server{
 			cfg: cfg, log: cfg.Logger, started: time.Now(), turns: turns.New(runtime.GOMAXPROCS(0)),
-			fatal: make(chan error, 1), heal: make(chan datadir.Healing, 1),
+			fatal: make(chan error, 1), heal: make(chan datadir.Healing, 1), removed: make(chan struct{}),
 		}
 		if last != nil { // the files may have changed in a way that the running node has refused
 			s.secrets, s.clientTLS = last.secrets, last.clientTLS

@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/raftcask/raftcask/internal/sys/native"
 )
 
 // TestMemoryLimitIsThatOfTheContainer: the machine may have much more memory.
@@ -13,7 +15,7 @@ func TestMemoryLimitIsThatOfTheContainer(t *testing.T) {
 		file, text string
 		want       int64
 	}{
-		{"none", "", 0},
+		{"none", "", native.TotalMemory()},
 		{"proc/meminfo", "MemTotal:       16384 kB\nMemFree:  1 kB\n", 16 << 20},
 		{"proc/self/cgroup", "0::/a/b\n", 16 << 20},
 		{"sys/fs/cgroup/a/b/memory.max", "max\n", 16 << 20},

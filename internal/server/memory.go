@@ -23,7 +23,13 @@ func (s *Server) newHeadroom() *headroom.Budget {
 	if s.cfg.Host.Usage != nil {
 		return nil
 	}
-	return headroom.NewBudget(func() int64 { return machine.SpareMemory("/") }, debug.FreeOSMemory)
+	collect, idle := debug.FreeOSMemory, func() int64 { return 0 }
+	if s.cfg.guest { // the host decides when its heap is collected, and keeps what that frees
+		collect, idle = nil, machine.IdleHeapBytes
+	}
+	budget := headroom.NewBudget(func() int64 { return machine.SpareMemory("/") }, collect)
+	budget.Free = func() int64 { return machine.FreeMemory("/") + idle() }
+	return budget
 }
 
 // fitClients limits what the clients may hold to half of what the index leaves of the memory. The

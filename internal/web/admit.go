@@ -70,6 +70,10 @@ func (v *Request) admit() *refusal {
 	}
 	v.Client = c.client
 	v.Client.Quick = !strings.HasPrefix(r.URL.Path, "/v1/") // the console must show the trouble, not wait
+	v.Client.OutageWait = 0
+	if !v.Client.Quick && !strings.HasPrefix(r.URL.Path, "/v1/changes") { // Consul's own routes
+		v.Client.OutageWait = v.Client.LeaderWait()
+	}
 	refused := v.logIn()
 	if refused == nil && !c.countLocked() {
 		// An administrator still gets the console, on a connection that the port may replace.
@@ -116,6 +120,8 @@ func (v *Request) logIn() *refusal {
 func (v *Request) turnAway(r *refusal) {
 	status := r.status
 	switch {
+	case status == http.StatusServiceUnavailable && strings.HasPrefix(v.R.URL.Path, "/v1/"):
+		status = http.StatusInternalServerError // the only status after which Consul's clients try again
 	case status != http.StatusUnauthorized:
 	case strings.HasPrefix(v.R.URL.Path, "/v1/"): // the clients of Consul's API know only 403
 		status = http.StatusForbidden

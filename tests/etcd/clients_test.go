@@ -96,7 +96,7 @@ func TestEtcdctlAndCurl(t *testing.T) {
 		{"etcdctl member remove 1", "raftcask cluster remove"},
 		{"etcdctl snapshot save " + t.TempDir() + "/snapshot", "Snapshot saved"},
 		{"etcdctl endpoint hashkv --cluster | cut -d, -f2 | uniq -c", " 3 "},
-		{post + `lock/lock -d '{"name":"YQ=="}'`, `"key":"YS8`},
+		{post + `lock/lock -d '{"name":"YWI="}'`, `"key":"YWIv`}, // "ab/" is a whole group of base64
 		{post + `election/leader -d '{"name":"Yg=="}'`, "election: no leader"},
 		{post + `kv/range -d '{"key":"Lw==","range_end":"MA==","limit":1}'`, `"kvs":[{"key":"L2E=","create_revision":"2","mod_revision":"3","version":"2","value":"Mg=="}],"more":true,"count":"2"}`},
 		{post + `kv/range -d '{"key":"L2I="}' -H 'Authorization: Basic cHJveHk='`, `"count":"1"`},

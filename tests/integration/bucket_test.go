@@ -550,3 +550,55 @@ func TestManualBacksUpToABucket(t *testing.T) {
 	}
 	wantInOrder(t, o.Stdout, "no damage", "holds 1 key")
 }
+
+func TestStagingNeverTakesOverTheBackupsOfProduction(t *testing.T) {
+	b := startBucketTest(t, 1)
+	production := b.c.Nodes[0]
+	production.Ask("SET", "owner", "production")
+	b.backUp("--keep", "30d")
+	id := filepath.Base(filepath.Dir(b.Objects("prod/*/base-*")[0]))
+	staging := b.restore()
+	staging.Ask("MSET", "owner", "staging", "test", "data")
+	ofStaging := []string{"backup", inBucket, "--addr", staging.Resp, "--encrypt-to", b.public, "--keep", "1ms", "--owner", id}
+	b.MustSay(0, "if this one is only a copy", ofStaging...)
+	run := b.StartCLI(append(ofStaging, "--follow")...)
+	harness.Eventually(t, time.Minute, "staging has its lock", func() error {
+		if len(b.Objects("prod/*/log/*")) == 0 {
+			return io.ErrNoProgress
+		}
+		return nil
+	})
+	b.MustSay(0, "in turns", b.backupArgs()...)
+	b.stop(run)
+	b.MustSay(0, "in turns", ofStaging...)
+	b.MustSay(1, inBucket+"/"+id+" (an original cluster", "restore", inBucket, b.unused, "--identity", b.secret)
+
+	b.backUp("--owner", id)
+	b.MustSay(0, "the prefix belongs to cluster "+id, ofStaging...)
+	if bases := b.Objects("prod/" + id + "/base-*"); len(bases) != 3 {
+		t.Errorf("of production's three backups, these are left: %q", bases)
+	}
+	for i, src := range []string{inBucket, filepath.Join(b.Dir, "prod"), filepath.Join(b.Dir, "prod", id)} {
+		b.MustSay(0, "holds 1 key", "restore", src, filepath.Join(b.c.Dir, fmt.Sprint("copy", i)), "--identity", b.secret)
+	}
+}
+
+func TestLostLogObjectEndsTheBackupWithAnErrorAndTheNextRunRepairsIt(t *testing.T) {
+	b := startBucketTest(t, 1)
+	run := b.StartCLI(b.backupArgs("--follow")...)
+	for range 3 {
+		b.c.Nodes[0].Ask("INCR", "count")
+		b.awaitStored()
+	}
+	logs := b.Objects("prod/*/log/*")
+	b.must(errors.Join(os.Remove(logs[len(logs)-2]), run.Signal(syscall.SIGTERM)))
+	if o, err := run.Finish(time.Minute); err != nil || !strings.Contains(o.Stderr, "lacks the objects") || o.Code != 1 {
+		t.Fatal(o, err)
+	}
+	run = b.StartCLI(b.backupArgs("--follow")...)
+	b.awaitStored()
+	b.stop(run)
+	if got := b.restore().Ask("GET", "count"); got != "3" {
+		t.Errorf("the count is %v", got)
+	}
+}

@@ -87,7 +87,7 @@ func (c *counting) goOn(t *testing.T, more int) {
 // leader as they would with Redis Sentinel or Redis Cluster.
 func TestClientsFindTheNextLeader(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, 3)
+	c, sentinelPorts := startWithSentinelPorts(t)
 	addrs := c.Addrs()
 	ctx, stop := context.WithCancel(context.Background())
 	var clients []*counting
@@ -99,7 +99,7 @@ func TestClientsFindTheNextLeader(t *testing.T) {
 		clients = append(clients, client)
 		running.Go(func() { client.callClient(ctx, incr) })
 	}
-	run := func(name string, args ...string) {
+	run := func(name string, addrs []string, args ...string) {
 		client := &counting{name: name}
 		clients = append(clients, client)
 		cmd := exec.Command(args[0], append(args[1:], addrs...)...)
@@ -115,9 +115,11 @@ func TestClientsFindTheNextLeader(t *testing.T) {
 		context.AfterFunc(ctx, func() { _ = program.Kill() }) // fails if the program has ended already, which goOn notices
 	}
 
-	sentinel := goredis.NewFailoverClient(&goredis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: addrs})
-	defer func() { _ = sentinel.Close() }()
-	use("go-redis with Sentinel", func(ctx context.Context, key string) (int64, error) { return sentinel.Incr(ctx, key).Result() })
+	for name, at := range map[string][]string{"go-redis with Sentinel": addrs, "go-redis with the Sentinel port": sentinelPorts} {
+		sentinel := goredis.NewFailoverClient(&goredis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: at})
+		t.Cleanup(func() { _ = sentinel.Close() })
+		use(name, func(ctx context.Context, key string) (int64, error) { return sentinel.Incr(ctx, key).Result() })
+	}
 	sharded := goredis.NewClusterClient(&goredis.ClusterOptions{
 		Addrs:                      addrs,
 		ClusterStateReloadInterval: 500 * time.Millisecond, // by default, the client looks for a new leader only after a minute
@@ -143,10 +145,11 @@ func TestClientsFindTheNextLeader(t *testing.T) {
 		})
 	}
 	harness.Need(t, "/usr/bin/python3", "-c", "import redis")
-	run("redis-py with Sentinel", "/usr/bin/python3", "testdata/count.py", "sentinel", "redis-py with Sentinel")
-	run("redis-py with Cluster", "/usr/bin/python3", "testdata/count.py", "cluster", "redis-py with Cluster")
+	run("redis-py with the Sentinel port", sentinelPorts, "/usr/bin/python3", "testdata/count.py", "sentinel", "redis-py with the Sentinel port")
+	run("redis-py with Sentinel", addrs, "/usr/bin/python3", "testdata/count.py", "sentinel", "redis-py with Sentinel")
+	run("redis-py with Cluster", addrs, "/usr/bin/python3", "testdata/count.py", "cluster", "redis-py with Cluster")
 	harness.Need(t, "php", "--ri", "redis")
-	run("phpredis with Cluster", "php", "testdata/count.php", "phpredis with Cluster")
+	run("phpredis with Cluster", addrs, "php", "testdata/count.php", "phpredis with Cluster")
 
 	for _, client := range clients {
 		client.goOn(t, 20)

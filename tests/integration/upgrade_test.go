@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
@@ -343,7 +344,12 @@ func TestRollingUpgradeFromBitmapsAndBack(t *testing.T) {
 	upgradeAndGoBack(t, "0.7", 5)
 }
 
-// TestUpgradeIsRolledBackWithoutPreparation: nobody sets a flag. The last release opens the data of
+// TestRollingUpgradeFromBucketsAndBack is the same for release 0.8, which has feature level 6.
+func TestRollingUpgradeFromBucketsAndBack(t *testing.T) {
+	upgradeAndGoBack(t, "0.8", 6)
+}
+
+// TestUpgradeIsRolledBackWithoutPreparation: nobody sets a flag. Release 0.7 opens the data of
 // all nodes, and a backup that the new version has made.
 func TestUpgradeIsRolledBackWithoutPreparation(t *testing.T) {
 	t.Parallel()
@@ -375,7 +381,7 @@ func TestUpgradeIsRolledBackWithoutPreparation(t *testing.T) {
 	awaitStatus(t, first, wayBackIsOpen)
 	backUp(t, filepath.Join(c.Dir, "backup"), c.AddrList())
 	if o := bash(t, c, old+" restore backup by-old --id r1"); o.Code != 0 {
-		t.Errorf("the last release refuses the backup: %v", o)
+		t.Errorf("release 0.7 refuses the backup: %v", o)
 	}
 	roll(old)
 	roll("")
@@ -439,7 +445,9 @@ func upgradeAndGoBack(t *testing.T, release string, level int) {
 	for _, n := range c.Nodes {
 		changeProgram(t, c, n, "")
 	}
-	finalize(t, last)
+	if level < keyspace.KnownLevel {
+		finalize(t, last)
+	}
 	useLevelThree()
 	load.WaitForProgress(t, 200)
 	load.StopAndCheckAll(t, c.Nodes...)

@@ -31,6 +31,7 @@ import (
 //	continuous      from release 0.3 on: a continuous backup that has all writes
 //	zoned           from release 0.6 on: a second cluster, killed during an import
 //	limited         from release 0.7 on: a third cluster, of one node with little memory
+//	s3, key.txt     from release 0.8 on: an encrypted bucket that has all writes, and its key
 //	close, crash    embedded stores; the second was not closed
 //	stored.json     what was written to them
 
@@ -46,6 +47,7 @@ type stored struct {
 	LevelThree                *levelThree // nil before release 0.5
 	LevelFour                 *levelFour  // nil before release 0.6
 	LevelFive                 *levelFive  // nil before release 0.7
+	LevelSix                  *levelSix   // nil before release 0.8
 }
 
 // contents has a line for each key: the key, and a summary of the value and the expiry time.
@@ -180,6 +182,9 @@ func wantWhole(t *testing.T, n *node, want *stored, keys contents) {
 	}
 	if want.LevelFive != nil {
 		want.LevelFive.want(t, n)
+	}
+	if want.LevelSix != nil {
+		want.LevelSix.want(t, n)
 	}
 	if want.Password != "" {
 		must(t, c.Do(ctx, "AUTH", "reader", want.Password).Err())

@@ -1,7 +1,6 @@
 package releases
 
 import (
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,9 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
 )
 
@@ -68,7 +65,10 @@ func (p program) writeZonedCluster(t *testing.T, home string) *levelFour {
 	for _, n := range nodes {
 		slowDownSyncs(t, n)
 	}
-	eventually(t, func() error { return wantSlowLeaseClock(nodes[1]) })
+	c := nodes[1].client(t)
+	eventually(t, func() error { // a lease clock that rests makes too few commits to learn their time
+		return errors.Join(ask(t, c, "LEASE RENEW "+four.Lease).Err(), wantSlowLeaseClock(nodes[1]))
+	})
 	for _, n := range nodes {
 		n.stop(syscall.SIGKILL)
 		four.Addresses = append(four.Addresses, n.peer, n.gossip)
@@ -124,17 +124,8 @@ func slowDownSyncs(t *testing.T, n *node) {
 }
 
 func wantSlowLeaseClock(n *node) error {
-	store, err := bitcask.OpenReadOnly(filepath.Join(n.dir, "groups", "0000", "cask"), nil)
-	if err != nil {
-		return err
-	}
-	defer store.Close()
-	record, err := store.Get(keyspace.LeaseClock)
-	for range 3 { // the fields of a clock that is not slow
-		_, size := binary.Varint(record)
-		record = record[size:]
-	}
-	if len(record) == 0 {
+	clock, err := leaseClockOf(n)
+	if clock.Commit == 0 {
 		return errors.Join(errors.New("the lease clock is not slow"), err)
 	}
 	return nil

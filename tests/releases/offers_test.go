@@ -72,6 +72,20 @@ func TestGoNamesAreKept(t *testing.T) {
 	}
 }
 
+// Each exported name is promised for ever, so the server's packages get no further ones.
+func TestOnlyPackagesForApplicationsGetNewGoNames(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles all packages")
+	}
+	forApplications := regexp.MustCompile(`^go\t(\(\*)?(client|bitcask|node)[./]`)
+	frozen := promised(t, "0.8", "go")
+	for _, line := range goNames(loadPackages(t, checkout, "./..."), frozen).without(frozen) {
+		if !forApplications.MatchString(line) && !strings.HasSuffix(line, " is comparable") {
+			t.Errorf("unexport this name, or move it to an internal package: %s", line)
+		}
+	}
+}
+
 func TestCommandsFlagsAndSettingsAreKept(t *testing.T) {
 	p, want := current(t), promisedByAll(t, "command", "flag", "setting")
 	if p.accepts(t, "command\tcask no-such-command") || p.accepts(t, "flag\tserve --no-such-flag") || p.accepts(t, "setting\tno-such-setting") {

@@ -126,12 +126,16 @@ func (p program) writeCluster(t *testing.T, home string, s *stored) {
 	s.storeLevelTwo(t, nodes[0])
 	s.storeLevelFour(t, p, nodes[0], home) // before a field of level 3 begins to expire
 	s.storeLevelFive(t, p, nodes[0], home)
+	s.storeLevelSix(t, p, nodes[0])
 	s.storeLevelThree(t, nodes[0])
 	eventually(t, func() error {
 		send(randomWrites(rng, 20))
 		return wantMergeAndSnapshot(nodes)
 	})
-	stopBackup := func() {}
+	stopBackup, stopBucket := func() {}, func() {}
+	if s.LevelSix != nil {
+		stopBucket = p.followToBucket(t, nodes[1], home)
+	}
 	if s.LevelOne != nil {
 		stopBackup = p.followBackup(t, nodes[1], filepath.Join(home, "continuous"))
 		send([]write{{Key: []byte(lastKey), Value: []byte("v")}})
@@ -150,6 +154,7 @@ func (p program) writeCluster(t *testing.T, home string, s *stored) {
 	eventually(t, func() error { return c.DBSize(ctx).Err() })
 	send(randomWrites(rng, 30)) // n1 lacks these
 	stopBackup()
+	stopBucket()
 	if s.LevelTwo != nil {
 		beginFlush(t, nodes[1])
 		defer p.wantUnfinishedFlush(t, nodes[1].dir)

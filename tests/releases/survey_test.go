@@ -31,8 +31,11 @@ func (p program) surveyHelp(t *testing.T, found offers, words ...string) {
 			}
 		}
 	}
-	_, commands, _ := strings.Cut(help, "\nAvailable Commands:\n")
-	commands, _, _ = strings.Cut(commands, "\n\n")
+	commands := ""
+	for _, rest := range strings.Split(help, " Commands:\n")[1:] {
+		group, _, _ := strings.Cut(rest, "\n\n")
+		commands += group + "\n"
+	}
 	for _, match := range commandInHelp.FindAllStringSubmatch(commands, -1) {
 		sub := slices.Concat(words, match[1:])
 		found.add("command", sub...)
@@ -93,6 +96,9 @@ func (p program) surveyAnswers(t *testing.T, found, want offers) {
 		ask("export", addr, file, "--prefix", "file")
 		ask("import", addr, file)
 		ask("verify", addr, file)
+	}
+	if p.accepts(t, "command\tcluster finalize") {
+		ask("cluster finalize", addr)
 	}
 	for deadline := time.Now().Add(patience / 4); time.Now().Before(deadline); time.Sleep(200 * time.Millisecond) {
 		for _, n := range nodes { // a leader and a follower differ

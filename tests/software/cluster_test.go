@@ -51,6 +51,7 @@ func startCluster(t *testing.T) []string {
 // ended.
 func startAt(t *testing.T, binary string, port int) error {
 	cmd := exec.Command(binary, "dev", "--restart", "--resp-port", strconv.Itoa(port), "--dir", t.TempDir())
+	cmd.Env = append(cmd.Environ(), "RAFTCASK_SENTINEL_ADDR=127.0.0.1:0")
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	runtime.LockOSThread() // Linux sends Pdeathsig when the thread that called Start ends

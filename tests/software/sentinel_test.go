@@ -18,7 +18,7 @@ import (
 )
 
 // TestWorkersWithThePrintedSettingsOutliveTheirMachine loses the leader, which is also the first
-// of the Sentinels.
+// of the Sentinels. Celery asks the Redis ports, and the other programs ask the Sentinel ports.
 func TestWorkersWithThePrintedSettingsOutliveTheirMachine(t *testing.T) {
 	t.Parallel()
 	addrs := startCluster(t)
@@ -27,7 +27,11 @@ func TestWorkersWithThePrintedSettingsOutliveTheirMachine(t *testing.T) {
 	addrs[0], addrs[first] = addrs[first], addrs[0]
 	f := &fleet{t: t, own: leader}
 	for _, p := range queuePrograms {
-		settings := "env SETTINGS=" + printedSettings(t, p.name, addrs) + " "
+		sentinels := addrs
+		if p.name != "Celery" {
+			sentinels = sentinelPorts(t, addrs)
+		}
+		settings := "env SETTINGS=" + printedSettings(t, "queues.md", p.name, sentinels) + " "
 		if p.name == "RQ" { // its settings are the worker
 			p.worker = `PYTHONPATH=. sh -c 'exec /usr/bin/python3 "$SETTINGS"'`
 		}
@@ -73,11 +77,11 @@ func (f *fleet) loseMachine(pid int) {
 	}
 }
 
-// printedSettings writes the code that docs/queues.md has for a program to a file, with the
+// printedSettings writes the code that a page of the manual has for a program to a file, with the
 // addresses of a cluster, and returns its path.
-func printedSettings(t *testing.T, program string, addrs []string) string {
+func printedSettings(t *testing.T, name, program string, addrs []string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/queues.md")
+	page, err := os.ReadFile("../../docs/" + name)
 	block := regexp.MustCompile("(?s)\n### " + program + " .*?```\\w+\n(.*?)```").FindSubmatch(page)
 	if err != nil || block == nil {
 		t.Fatalf("no settings for %s: %v", program, err)
@@ -85,7 +89,7 @@ func printedSettings(t *testing.T, program string, addrs []string) string {
 	code := string(block[1])
 	for i, addr := range addrs {
 		host, port, _ := net.SplitHostPort(addr) // never fails
-		printed := regexp.MustCompile(fmt.Sprintf(`10\.0\.0\.%d(\D+)7379`, i+1))
+		printed := regexp.MustCompile(fmt.Sprintf(`10\.0\.0\.%d(\D+)(?:7379|26379)`, i+1))
 		code = printed.ReplaceAllString(code, host+"${1}"+port)
 	}
 	path := filepath.Join(t.TempDir(), "settings")

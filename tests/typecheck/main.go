@@ -27,6 +27,7 @@ type listed struct {
 	GoFiles         []string
 	ImportMap       map[string]string
 	DepOnly         bool
+	Module          struct{ Main bool }
 }
 
 func main() {
@@ -42,7 +43,7 @@ func main() {
 
 func check(system string, patterns []string) error {
 	goos, goarch, _ := strings.Cut(system, "/")
-	list := exec.Command("go", append([]string{"list", "-deps", "-test", "-json=ImportPath,Dir,GoFiles,ImportMap,DepOnly"}, patterns...)...)
+	list := exec.Command("go", append([]string{"list", "-deps", "-test", "-json=ImportPath,Dir,GoFiles,ImportMap,DepOnly,Module"}, patterns...)...)
 	list.Env = append(os.Environ(), "GOOS="+goos, "GOARCH="+goarch, "CGO_ENABLED=0")
 	list.Stderr = os.Stderr
 	out, err := list.Output()
@@ -81,7 +82,7 @@ func (c *checker) add(p listed) {
 		files = append(files, file)
 	}
 	config := types.Config{
-		Sizes: c.sizes, IgnoreFuncBodies: p.DepOnly, Importer: importer{c.checked, p.ImportMap},
+		Sizes: c.sizes, IgnoreFuncBodies: p.DepOnly && !p.Module.Main, Importer: importer{c.checked, p.ImportMap},
 		Error: func(err error) { c.errs = append(c.errs, err) },
 	}
 	path, _, _ := strings.Cut(p.ImportPath, " ")                         // "a [a.test]" is a with its tests

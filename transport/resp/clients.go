@@ -185,30 +185,3 @@ func (s *Server) kill(c *session, filters []clientFilter) (n int64) {
 	}
 	return n
 }
-
-// clientReply answers CLIENT REPLY ON|OFF|SKIP.
-func (c *session) clientReply(mode []byte) command.Reply {
-	on, off, skip := command.IsWord(mode, "ON"), command.IsWord(mode, "OFF"), command.IsWord(mode, "SKIP")
-	if !on && !off && !skip {
-		return errSyntax
-	}
-	c.finishBatch() // the old mode applies to the commands before this one
-	switch {
-	case on:
-		c.mute, c.skip = false, 0
-	case off:
-		c.mute = true
-	default:
-		c.skip = 2 // the reply to this command, and the next reply
-	}
-	return command.OK()
-}
-
-// say sends a reply, unless the client wants none. The confirmation of a subscription is always sent.
-func (c *session) say(r *command.Reply) {
-	c.client.Replied(r)
-	if !c.mute && c.skip == 0 || r.Kind() == command.KindPush {
-		c.out.Reply(r, c.proto)
-	}
-	c.skip = max(c.skip-1, 0)
-}

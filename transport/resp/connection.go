@@ -201,10 +201,9 @@ func (c *session) hello(args [][]byte) {
 		command.BulkString("version"), command.BulkString(Version),
 		command.BulkString("proto"), command.Int(int64(proto)),
 		command.BulkString("id"), command.Int(c.id),
-		command.BulkString("mode"), command.BulkString("standalone"),
-		command.BulkString("role"), command.BulkString(c.srv.role()),
-		command.BulkString("modules"), command.Array(),
 	}
+	fields = append(fields, c.identity()...)
+	fields = append(fields, command.BulkString("modules"), command.Array())
 	if zone := c.srv.cfg.Zone; zone != "" {
 		fields = append(fields, command.BulkString("availability_zone"), command.BulkString(zone))
 	}
@@ -282,7 +281,7 @@ func (c *session) clientCommand(spec *command.Spec, args [][]byte) command.Reply
 		c.finishBatch() // the client's earlier commands come first
 		return c.srv.clientUnblock(c, spec, args)
 	case "client|reply":
-		return c.clientReply(args[2])
+		return c.clientReply(replyModeOf(spec, args))
 	case "client|no-evict", "client|no-touch": // no-touch has no effect, because reads never change a key
 		on := command.IsWord(args[2], "ON")
 		if !on && !command.IsWord(args[2], "OFF") {

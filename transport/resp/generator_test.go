@@ -32,7 +32,7 @@ type shape struct {
 
 // incomparable are the commands, besides newCommands, whose replies need not be those of Redis 7.0.
 var incomparable = strings.Fields("raftcask etcd acl info role time wait randomkey select " +
-	"config client command object memory slowlog latency monitor hello auth quit reset " +
+	"config client command object memory module slowlog latency monitor hello auth quit reset " +
 	"multi exec discard watch unwatch eval evalsha eval_ro evalsha_ro script function fcall fcall_ro " +
 	"cluster readonly readwrite asking sentinel subscribe unsubscribe psubscribe punsubscribe pubsub")
 

@@ -8,6 +8,9 @@
 //	…
 //	err = srv.Close() // stops accepting, finishes what is running, closes, waits
 //
+// This package is a part of the server, and is not meant for applications. They use the packages
+// client, bitcask and node.
+//
 // # A connection
 //
 // Each connection has one goroutine, the session. In a loop, it reads, parses all complete commands
@@ -29,7 +32,7 @@
 // panic closes only the connection on which it happened.
 //
 // Begin with server.go, which accepts connections, and session.go, which answers commands. Package
-// wire reads and writes the protocol.
+// wire reads and writes the protocol. sentinel.go has the second port, which answers as a Sentinel.
 package resp
 
 import (

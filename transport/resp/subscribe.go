@@ -86,6 +86,9 @@ func (c *session) keepOrder(r dispatch.Request) {
 // arrive makes other clients' messages wait until endArrival, if the subscriptions of a command
 // must wait for the leader. It reports whether they must.
 func (c *session) arrive(r dispatch.Request) bool {
+	if c.sentinel {
+		return false
+	}
 	l, channels := &c.listening, r.Args()[1:]
 	if l.begun == nil && !l.synced && slices.ContainsFunc(channels, func(channel []byte) bool { return !note.OfSentinel(channel) }) {
 		l.begun = c.srv.dispatcher.Hub().Arrive(kindOf(r.Spec().Name), channels)
@@ -198,7 +201,7 @@ func (c *session) unsubscribe(r dispatch.Request) {
 // afterSubscribing comes after the commands in the buffer, before their replies are sent. Whoever
 // hears from this client afterwards gets counts that include its subscriptions, from any node.
 func (c *session) afterSubscribing() {
-	if c.listening.changed {
+	if c.listening.changed && !c.sentinel {
 		c.srv.dispatcher.Hub().Spread(c.client.Context())
 	}
 	c.listening = listening{}

@@ -132,6 +132,13 @@ func TestTransactionIsNotAppliedWithoutItsFunction(t *testing.T) {
 			t.Errorf("reply %d is %q, want %q", i, got, want)
 		}
 	}
+	// go-redis sends a whole pipeline again after CLUSTERDOWN, so its other commands must not run.
+	c.send("FCALL debit 1 a\r\nINCR b\r\n")
+	for range 2 {
+		if got := c.next(); !strings.HasPrefix(got, "-CLUSTERDOWN") {
+			t.Errorf("a command of the pipeline got %q", got)
+		}
+	}
 	if err := errors.Join(srv.Close(), <-ended); err != nil {
 		t.Error(err)
 	}

@@ -1,33 +1,45 @@
-// Package machine describes the computer on which a benchmark ran.
+// Package machine describes the computer on which a benchmark runs, and measures its processes.
 package machine
 
 import (
 	"bufio"
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"runtime"
+	"strconv"
 	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // Machine describes the computer and the commit that were measured. Unknown fields are "unknown".
 type Machine struct {
-	Commit            string
+	Command, Commit   string
 	CPU, Kernel, Disk string
 	Load              string // load averages when the run began, caused by other programs
 }
 
 // Describe returns the Machine of this process. dir is on the disk that is measured.
 func Describe(ctx context.Context, dir string) Machine {
+	if absolute, err := filepath.Abs(dir); err == nil {
+		dir = absolute
+	}
 	m := Machine{
-		Commit: Output(ctx, "git", "rev-parse", "--short=12", "HEAD"),
-		Kernel: Output(ctx, "uname", "-sr"),
-		CPU:    "unknown", Disk: "unknown", Load: "unknown",
+		Command: command(os.Args),
+		Commit:  Output(ctx, "git", "rev-parse", "--short=12", "HEAD"),
+		Kernel:  Output(ctx, "uname", "-sr"),
+		CPU:     "unknown", Disk: "unknown", Load: "unknown",
 	}
 	if text, err := os.ReadFile("/proc/loadavg"); err == nil {
 		m.Load = strings.Join(strings.Fields(string(text))[:3], ", ")
 	}
-	if Output(ctx, "git", "status", "--porcelain") != "" {
+	// Results and other documents do not change what is measured.
+	if Output(ctx, "git", "status", "--porcelain", "--", ":/", ":/!bench/results", ":/!*.md") != "" {
 		m.Commit += " with uncommitted changes"
 	}
 	if value, ok := Field("/proc/cpuinfo", "model name"); ok {
@@ -37,6 +49,40 @@ func Describe(ctx context.Context, dir string) Machine {
 		m.Disk = mount
 	}
 	return m
+}
+
+// String returns the two items with which each result says how to repeat it.
+func (m Machine) String() string {
+	return fmt.Sprintf("- Command: `%s` in `bench`, at commit %s.\n- Machine: %d cores (%s), %s, %s; load average before the run: %s.",
+		m.Command, m.Commit, runtime.NumCPU(), m.CPU, m.Kernel, m.Disk, m.Load)
+}
+
+// command returns the shell command that runs a benchmark with these arguments.
+func command(args []string) string {
+	plain := regexp.MustCompile(`^[\w./,=-]+$`)
+	words := []string{"go run ./" + filepath.Base(args[0])}
+	for _, arg := range args[1:] {
+		if !plain.MatchString(arg) {
+			arg = "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
+		}
+		words = append(words, arg)
+	}
+	return strings.Join(words, " ")
+}
+
+// MemoryBytes returns the resident memory of a process, without the files that it has mapped. It
+// returns 0 if the process has ended.
+func MemoryBytes(pid int) int64 {
+	text, _ := Field(fmt.Sprintf("/proc/%d/status", pid), "RssAnon")
+	kib, _ := strconv.ParseInt(strings.TrimSuffix(text, " kB"), 10, 64)
+	return kib << 10
+}
+
+// ProcessorTime returns how long all threads of a process have run, or 0 if it has ended.
+func ProcessorTime(pid int) time.Duration {
+	var t unix.Timespec
+	_ = unix.ClockGettime(int32(^pid<<3|2), &t) // the id that clock_getcpuclockid(3) makes
+	return time.Duration(t.Nano())
 }
 
 // Output returns the first line that a command prints.

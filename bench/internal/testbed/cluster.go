@@ -1,9 +1,12 @@
-// Package testbed runs three nodes of raftcask or of etcd on loopback, and gives them the links and
-// disks of other places.
+// Package testbed starts the clusters of all benchmarks. It runs raftcask, etcd or Redis on
+// loopback, and can slow down their links and disks.
 //
-//	c, err := testbed.StartEtcd(bin, dir, port, testbed.Link{Trip: 40 * time.Millisecond})
+//	c, err := testbed.Start(ctx, testbed.Options{Bin: bin, Dir: dir, Port: port})
 //	defer c.Close()
-//	leader, err := testbed.Leader(ctx, c.EtcdAddrs()) // fails until there is one
+//	conn, err := net.Dial("tcp", c.Leader.RespAddr)
+//
+// systems.go has what differs between the systems, relays.go the slow links, and slow.go the slow
+// disks. Only one goroutine at a time may start, await or stop the nodes of a cluster.
 package testbed
 
 import (
@@ -11,154 +14,202 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"strconv"
-	"strings"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
-
-	etcd "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 
 	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/tests/integration/netfault"
 )
 
-const nodes = 3
-
-// The ports of a cluster, counted from its first one. Each node adds its index.
 const (
-	respPort = nodes * iota
-	httpPort
-	peerPort
-	relayPort
-	gossipPort
-	etcdPort
-	// Ports is how many ports a cluster takes.
-	Ports
+	nodes        = 3
+	startTimeout = 2 * time.Minute
+	// readyTimeout allows for a node that restarts with many keys.
+	readyTimeout = 20 * time.Minute
 )
 
-// Cluster is three nodes that have been started, and may not be ready yet.
+// The ports of a node, counted from its first one.
+const (
+	respPort = iota
+	httpPort
+	etcdPort
+	peerPort
+	gossipPort
+	peerProxyPort
+	gossipProxyPort
+	nodePorts
+)
+
+// Ports is how many ports a cluster takes, including those of one node that joins.
+const Ports = (nodes + 1) * nodePorts
+
+// Options describe a cluster. Bin, Dir and Port are required.
+type Options struct {
+	System System // the default is Raftcask
+	Bin    string
+	Dir    string   // holds the data and the logs; a cluster resumes from the data that it finds there
+	Port   int      // the first of Ports ports
+	Single bool     // one node instead of three
+	Flags  []string // further arguments of each node
+
+	// Link slows down the traffic between the nodes. Cuttable routes it through a proxy instead, so
+	// that CutOff works. Set at most one of the two.
+	Link     Link
+	Cuttable bool
+
+	// Wrapper, if set, returns the command that runs Bin for a node, such as "docker run".
+	Wrapper func(id string) []string
+}
+
+// Cluster is the running nodes of one system.
 type Cluster struct {
-	Nodes []*Node
+	Nodes  []*Node
+	Leader *Node // as of the last call of Start or AwaitReady
 
-	port   int
-	relays *relays             // nil if the nodes reach each other directly
-	pids   [nodes]atomic.Int64 // for the relays' goroutines
+	options Options
+	relays  *relays           // nil without Options.Link
+	network *netfault.Network // nil without Options.Cuttable
 }
 
-// Node is one process of a cluster.
-type Node struct {
-	*rig.Process
-	// EtcdAddr serves etcd's API, and RespAddr the Redis protocol. etcd has no RespAddr.
-	EtcdAddr, RespAddr string
-}
-
-// StartRaftcask runs raftcask with its default settings, and with a port for etcd's API.
-func StartRaftcask(bin, dir string, port int, link Link) (*Cluster, error) {
-	return start(bin, dir, port, link, func(c *Cluster, n *Node, i int, dir string) []string {
-		n.RespAddr = c.addr(respPort, i)
-		return []string{
-			"serve", "--id", fmt.Sprint("n", i+1), "--data", filepath.Join(dir, "data"),
-			"--resp-addr", n.RespAddr, "--http-addr", c.addr(httpPort, i), "--etcd-addr", n.EtcdAddr,
-			"--peer-addr", c.addr(peerPort, i), "--peer-advertise", c.advertised()[i], "--gossip-addr", c.addr(gossipPort, i),
-			"--bootstrap-expect", strconv.Itoa(nodes), "--join", strings.Join(c.addrs(gossipPort), ","),
-		}
-	})
-}
-
-// StartEtcd runs etcd with its default settings, except for the given flags.
-func StartEtcd(bin, dir string, port int, link Link, flags ...string) (*Cluster, error) {
-	return start(bin, dir, port, link, func(c *Cluster, n *Node, i int, dir string) []string {
-		return append(EtcdArgs(dir, i, n.EtcdAddr, c.addr(peerPort, i), c.advertised()), flags...)
-	})
-}
-
-// EtcdArgs returns the arguments of etcd's node i. It listens for the others at peer, and each node
-// is reached at its address in advertised.
-func EtcdArgs(dir string, i int, client, peer string, advertised []string) []string {
-	var all []string
-	for j, addr := range advertised {
-		all = append(all, fmt.Sprintf("e%d=http://%s", j+1, addr))
+// Start returns a cluster whose nodes are all ready.
+func Start(ctx context.Context, o Options) (*Cluster, error) {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	c, count := &Cluster{options: o}, nodes
+	if o.Single {
+		count = 1
 	}
-	return []string{
-		"--name", fmt.Sprint("e", i+1), "--data-dir", filepath.Join(dir, "data"),
-		"--listen-client-urls", "http://" + client, "--advertise-client-urls", "http://" + client,
-		"--listen-peer-urls", "http://" + peer, "--initial-advertise-peer-urls", "http://" + advertised[i],
-		"--initial-cluster", strings.Join(all, ","),
+	for i := range count {
+		c.Nodes = append(c.Nodes, c.newNode(fmt.Sprint("n", i+1), i))
 	}
-}
-
-// starting lets one cluster start at a time. Until a new process runs its program, it shares all
-// sockets of this one, and would keep a port that WantFree has just tried.
-var starting sync.Mutex
-
-func start(bin, dir string, port int, link Link, args func(c *Cluster, n *Node, i int, dir string) []string) (_ *Cluster, err error) {
-	starting.Lock()
-	defer starting.Unlock()
-	if err := WantFree(port, Ports); err != nil {
+	err := c.launch()
+	if err == nil {
+		err = c.AwaitReady(ctx)
+	}
+	if err != nil {
+		c.Close()
 		return nil, err
-	}
-	c := &Cluster{port: port}
-	defer func() {
-		if err != nil {
-			c.Close()
-		}
-	}()
-	if link != (Link{}) {
-		c.relays = newRelays(link, c.callerOf)
-		for i := range nodes {
-			if err := c.relays.add(i, c.addr(relayPort, i), c.addr(peerPort, i)); err != nil {
-				return nil, err
-			}
-		}
-	}
-	for i := range nodes {
-		n, own := &Node{EtcdAddr: c.addr(etcdPort, i)}, filepath.Join(dir, fmt.Sprint("n", i+1))
-		if err := os.MkdirAll(own, 0o755); err != nil {
-			return nil, err
-		}
-		n.Process, err = rig.StartLogged(exec.Command(bin, args(c, n, i, own)...), filepath.Join(own, "output.log"))
-		if err != nil {
-			return nil, err
-		}
-		c.pids[i].Store(int64(n.PID()))
-		c.Nodes = append(c.Nodes, n)
 	}
 	return c, nil
 }
 
-// Close kills the nodes, and ends their links.
-func (c *Cluster) Close() {
+// AwaitReady waits until all nodes are ready, and updates Leader. It fails if a node has ended.
+func (c *Cluster) AwaitReady(ctx context.Context) error {
 	for _, n := range c.Nodes {
-		_ = n.Kill() // it may have ended already
+		if err := n.Await(ctx, readyTimeout, func() error { return c.ready(n) }); err != nil {
+			return err
+		}
 	}
-	if c.relays != nil {
-		c.relays.close()
-	}
+	return rig.Until(ctx, time.Minute, func() error { return c.findLeader(ctx) })
 }
 
-// EtcdAddrs returns the EtcdAddr of each node.
-func (c *Cluster) EtcdAddrs() []string { return c.addrs(etcdPort) }
+// Followers returns all nodes except Leader.
+func (c *Cluster) Followers() []*Node {
+	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *Node) bool { return n == c.Leader })
+}
 
-func (c *Cluster) addr(kind, node int) string { return Loopback(c.port + kind + node) }
-
-func (c *Cluster) addrs(kind int) (addrs []string) {
-	for i := range nodes {
-		addrs = append(addrs, c.addr(kind, i))
+// Addrs returns the Addr of each node.
+func (c *Cluster) Addrs() (addrs []string) {
+	for _, n := range c.Nodes {
+		addrs = append(addrs, n.Addr())
 	}
 	return addrs
 }
 
-// advertised returns the addresses at which the nodes reach each other.
-func (c *Cluster) advertised() []string {
-	if c.relays != nil {
-		return c.addrs(relayPort)
+// Join starts a fourth node of raftcask, and does not wait for it. The node is not added to Nodes:
+// the caller must kill it.
+func (c *Cluster) Join(id string) (*Node, error) {
+	n := c.newNode(id, nodes)
+	n.command = c.command(n)
+	return n, n.Start()
+}
+
+// CutOff stops all traffic between a node and the others.
+func (c *Cluster) CutOff(n *Node) {
+	for _, other := range c.Nodes {
+		c.network.Set(n.ID, other.ID, netfault.Rule{Cut: true})
+		c.network.Set(other.ID, n.ID, netfault.Rule{Cut: true})
 	}
-	return c.addrs(peerPort)
+}
+
+// Restart kills a node, undoes CutOff, starts the node again, and calls AwaitReady.
+func (c *Cluster) Restart(ctx context.Context, n *Node) error {
+	if err := n.Kill(); err != nil {
+		return err
+	}
+	if c.network != nil {
+		for _, other := range c.Nodes {
+			c.network.Reset(n.ID, other.ID)
+		}
+		c.network.Heal()
+	}
+	if err := n.Start(); err != nil {
+		return err
+	}
+	return c.AwaitReady(ctx)
+}
+
+// Close kills the nodes, and ends their links. It leaves their data in place.
+func (c *Cluster) Close() {
+	for _, n := range c.Nodes {
+		if n.Process != nil {
+			_ = n.Kill() // it is a child of this process
+		}
+	}
+	if c.relays != nil {
+		c.relays.close()
+	}
+	if c.network != nil {
+		c.network.Close()
+	}
+}
+
+// launching lets one cluster launch at a time. Until a new process runs its program, it shares all
+// sockets of this one, and would keep a port that wantFree has just tried.
+var launching sync.Mutex
+
+func (c *Cluster) launch() error {
+	launching.Lock()
+	defer launching.Unlock()
+	for _, n := range c.Nodes {
+		if err := n.wantFree(); err != nil {
+			return err
+		}
+	}
+	if err := c.startProxies(); err != nil {
+		return err
+	}
+	for _, n := range c.Nodes {
+		n.command = c.command(n)
+		if err := n.Start(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// startProxies makes each node advertise a proxy, if the options need one.
+func (c *Cluster) startProxies() (err error) {
+	switch {
+	case c.options.Cuttable:
+		c.network = netfault.New(func(conn net.Conn) (string, error) {
+			i, err := c.callerOf(conn)
+			return c.Nodes[i].ID, err
+		})
+		for _, n := range c.Nodes {
+			n.peer, n.gossip = n.addr(peerProxyPort), n.addr(gossipProxyPort)
+			err = errors.Join(err, c.network.Add(n.ID, n.addr(peerPort), n.peer))
+			err = errors.Join(err, c.network.Add(n.ID, n.addr(gossipPort), n.gossip))
+		}
+	case c.options.Link != Link{}:
+		c.relays = newRelays(c.options.Link, c.callerOf)
+		for i, n := range c.Nodes {
+			n.peer = n.addr(peerProxyPort)
+			err = errors.Join(err, c.relays.add(i, n.peer, n.addr(peerPort)))
+		}
+	}
+	return err
 }
 
 // callerOf returns the index of the node that has opened an accepted connection.
@@ -167,54 +218,10 @@ func (c *Cluster) callerOf(conn net.Conn) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	for i := range c.pids {
-		if socket.OpenIn(fmt.Sprint("/proc/", c.pids[i].Load())) {
+	for i, n := range c.Nodes {
+		if socket.OpenIn(fmt.Sprint("/proc/", n.pid.Load())) {
 			return i, nil
 		}
 	}
 	return 0, fmt.Errorf("no node has a socket at %s", conn.RemoteAddr())
 }
-
-// Leader returns the one of these addresses of etcd's API whose node leads.
-func Leader(ctx context.Context, addrs []string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-	defer cancel()
-	for _, addr := range addrs {
-		c, err := DialEtcd(addr)
-		if err != nil {
-			return "", err
-		}
-		status, err := c.Status(ctx, addr)
-		_ = c.Close() // all requests were answered
-		if err != nil {
-			return "", err
-		}
-		if status.Leader == status.Header.MemberId {
-			return addr, nil
-		}
-	}
-	return "", errors.New("no node leads")
-}
-
-// DialEtcd returns a client of etcd's API that uses only one node.
-func DialEtcd(addr string) (*etcd.Client, error) {
-	return etcd.New(etcd.Config{Endpoints: []string{addr}, Logger: zap.NewNop()})
-}
-
-// WantFree fails if one of n ports, from the first on, is taken. Otherwise a server that cannot
-// listen would seem ready, and the benchmark would write to somebody else's.
-func WantFree(first, n int) error {
-	for port := first; port < first+n; port++ {
-		l, err := net.Listen("tcp", Loopback(port))
-		if err != nil {
-			return fmt.Errorf("%w; choose other ports with -port", err)
-		}
-		if err := l.Close(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// Loopback returns the address of a port of this machine.
-func Loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }

@@ -13,15 +13,17 @@ const (
 	relayPieces = 4096
 	// turnBytes is how much a connection sends before another one has its turn on a limited link.
 	turnBytes = 16 << 10
-	// readAhead is how long before its line is free a connection reads more, because timers are late.
+	// readAhead is how long before its line is free a connection reads more, because timers are
+	// late.
 	readAhead = 5 * time.Millisecond
 )
 
 // Link is what lies between any two nodes. The zero value is loopback.
 type Link struct {
 	Trip time.Duration // the round trip
-	// BytesPerSecond limits each direction between two nodes; 0: no limit. The connections share it,
-	// whichever node has opened them: raftcask's leader calls its followers, and etcd's is called.
+	// BytesPerSecond limits each direction between two nodes; 0: no limit. The connections share
+	// it, whichever node has opened them: raftcask's leader calls its followers, and etcd's is
+	// called.
 	BytesPerSecond int
 }
 

@@ -209,7 +209,14 @@ func WriteManifest(fs vfs.FS, dir string, m *Manifest) error {
 		return err
 	}
 	if err := fs.Rename(tmp, name); err != nil {
-		return &SyncError{Err: fmt.Errorf("rename %s: %w", tmp, err)}
+		err = fmt.Errorf("rename %s: %w", tmp, err)
+		// On Btrfs and XFS a rename needs room. It has not happened if the old name can be removed.
+		if IsNoSpace(err) {
+			if kept := fs.Remove(tmp); kept == nil {
+				return err
+			}
+		}
+		return &SyncError{Err: err}
 	}
 	return syncDir(fs, dir)
 }

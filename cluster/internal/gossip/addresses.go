@@ -61,6 +61,15 @@ func (b *Book) Move(m Member) {
 	b.known[m.ID] = m
 }
 
+// Reached is Move for a node of which only the peer address is new. A member may have none so far.
+func (b *Book) Reached(id, peerAddr string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	m := b.known[id]
+	m.ID, m.PeerAddr = id, peerAddr
+	b.known[id] = m
+}
+
 // moved returns what gossip says about the nodes that Move has recorded at another address.
 func (b *Book) moved() (out []Member) {
 	b.mu.Lock()

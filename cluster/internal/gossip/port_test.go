@@ -78,7 +78,7 @@ func TestLocalhostIsNotTheNetwork(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if conn, err := net.Dial("tcp", net.JoinHostPort("127.0.0.2", port)); err == nil {
+	if conn, err := net.DialTimeout("tcp", net.JoinHostPort("127.0.0.2", port), time.Second); err == nil {
 		_ = conn.Close()
 		t.Error("the port is open on another address than that of localhost")
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Elections rely on two rules that raft v1.8.0 does not keep. If it is about to break one, it is
+// Elections rely on two rules that raft v1.7.3 does not keep. If it is about to break one, it is
 // restarted, and then begins as a follower.
 //
 // A candidate that hears from a leader becomes a follower. raft stays a candidate if it was told to

@@ -1,4 +1,4 @@
-// Package saferaft protects hashicorp/raft v1.8.0 from its open bugs, and from its wrong
+// Package saferaft protects hashicorp/raft v1.7.3 from its open bugs, and from its wrong
 // assumptions about disks, machines and other nodes. The library is used as released: each guard
 // implements one of the interfaces that raft takes. When a bug is fixed upstream, its guard can go.
 //

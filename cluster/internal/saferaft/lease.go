@@ -27,7 +27,7 @@ func NewLeaseLogger(log hclog.Logger, timeouts *Timeouts) hclog.Logger {
 }
 
 const (
-	// notHeard is what raft v1.8.0 logs, as a warning or for debugging, when a node has not
+	// notHeard is what raft v1.7.3 logs, as a warning or for debugging, when a node has not
 	// answered lately.
 	notHeard = "failed to contact"
 	// answerTime is enough for a heartbeat and its answer, even if the other node has just woken up

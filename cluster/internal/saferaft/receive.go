@@ -112,7 +112,7 @@ func (t *Transport) pass(rpc raft.RPC) {
 // boundCommit lowers the commit index of a request to the last entry that the request names: the
 // last one that it contains, or PrevLogEntry if it contains none (Raft, figure 2). Beyond that
 // entry, the follower's log may still have entries of a deposed leader. With a higher commit index,
-// raft v1.8.0 would apply them.
+// raft v1.7.3 would apply them.
 func boundCommit(req *raft.AppendEntriesRequest) {
 	proven := req.PrevLogEntry
 	if n := len(req.Entries); n > 0 {

@@ -13,7 +13,7 @@ import (
 // When a node is to lose its vote, raft sends this change to all nodes at the same time, also to
 // that one. If the leader dies when no other node has the change, that node has the longest log, so
 // it refuses its vote to the others. By Raft's rules it can still win an election itself (Ongaro
-// 2014, §4.2.2). But raft v1.8.0 starts none on a node that has no vote in its own configuration.
+// 2014, §4.2.2). But raft v1.7.3 starts none on a node that has no vote in its own configuration.
 // So nobody could lead, although a majority is well.
 //
 // Therefore the transport holds the change back from that node until it is committed, together with

@@ -19,6 +19,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -27,6 +28,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -37,6 +39,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/cmd/internal/backup/bucket"
 	"github.com/raftcask/raftcask/cmd/internal/backup/s3"
 	"github.com/raftcask/raftcask/cmd/internal/backup/seal"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
@@ -62,24 +65,26 @@ func New() *cobra.Command {
 		Long: `Back up a running cluster, through any node. The backup has every write that was
 acknowledged before the command began, and every checksum in it is verified.
 
-DEST is a directory. If it holds an older backup of the cluster, only what is new
-is copied, and the older backup stays whole until the new one is complete. Of
-several addresses, the one of the last run is tried first: through another node,
-everything is copied again.
+DEST is a directory. If it holds an older backup of the cluster, only what is new is
+copied, and the older backup stays intact until the new one is complete. The node that
+served the last run is tried first, because a backup from another node copies
+everything again.
 
-DEST may be s3://BUCKET/PREFIX. A bucket holds all backups of the time that --keep
-gives, and only what is new is uploaded.
+DEST may be s3://BUCKET/PREFIX. A bucket holds every backup within the --keep period,
+and only new data is uploaded. A restored cluster may back up to the same prefix. If
+two clusters keep backing up to one prefix, both backups warn, and a restore refuses
+the prefix until one cluster claims it with --owner.
 
 With - as DEST, a tar archive goes to standard output, and the result to standard
-error. "raftcask restore" takes all three forms. With --encrypt-to, a bucket or an
+error. "raftcask restore" accepts all three forms. With --encrypt-to, a bucket or an
 archive can be read only with the private key.
 
-While the cluster takes writes, the backup rests for most of the time, so that
-writers hardly notice it. With --full-speed it does not.
+While clients write to the cluster, the backup is throttled, so that it hardly slows
+them. --full-speed turns throttling off.
 
-With --follow, the command goes on until it is interrupted, and copies every write
-as it happens. "raftcask restore --until" can then restore any moment. DEST must
-be a bucket, or a directory of its own; the next run with --follow goes on in it.` + bucketHelp,
+With --follow, the command runs until it is interrupted, and copies every write as it
+happens. "raftcask restore --until" can then restore any moment. DEST must be a
+bucket, or a directory of its own; the next run with --follow resumes there.` + bucketHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if slices.Contains([]string{"list", "ls", "show", "info", "status", "verify", "inspect", "restore"}, args[0]) {
 				cli.Say(cmd.ErrOrStderr(), `this makes a backup in the directory %q; "raftcask inspect BACKUP" shows what one holds`, args[0])
@@ -94,11 +99,14 @@ be a bucket, or a directory of its own; the next run with --follow goes on in it
 	}
 	c.Register(cmd, true)
 	j.register(cmd)
-	cmd.Flags().BoolVar(&j.follow, "follow", false, "keep the backup current, and keep its earlier states")
-	cmd.Flags().BoolVar(&j.fullSpeed, "full-speed", false, "do not yield to writers")
-	j.keep = defaultKeep
-	cmd.Flags().Var(flagset.Duration(&j.keep), "keep", "with --follow or a bucket: how far back a restore must reach; what is older is removed. A bucket remembers it")
+	cmd.Flags().BoolVar(&j.follow, "follow", false, "run a continuous backup, for point-in-time recovery")
+	cmd.Flags().BoolVar(&j.fullSpeed, "full-speed", false, "do not throttle the backup while clients write")
+	j.keep = bucket.DefaultKeep
+	cmd.Flags().Var(flagset.Duration(&j.keep), "keep", "with --follow or a bucket: how far back a restore must reach; what is older is removed. A bucket remembers it for each cluster")
 	cmd.Flags().StringArrayVar(&encryptTo, "encrypt-to", nil, "encrypt to this public `key` of age, or to those in a file; may be repeated")
+	cmd.Flags().StringVar(&j.owner, "owner", "", "claim the bucket's prefix for the cluster with this `id`, so that restores select it; ignored in backups of other clusters")
+	cmd.Flags().StringVar(&j.options.ServerSide.Algorithm, "s3-sse", "", "ask the store for server-side encryption with this `algorithm`: AES256, aws:kms or aws:kms:dsse")
+	cmd.Flags().StringVar(&j.options.ServerSide.KeyID, "s3-sse-kms-key-id", "", "ask the store for SSE-KMS with this `key`: an id, an alias or an ARN")
 	return cmd
 }
 
@@ -106,7 +114,7 @@ be a bucket, or a directory of its own; the next run with --follow goes on in it
 type job struct {
 	*cli.Connection
 	access
-	dest              string
+	dest, owner       string
 	follow, fullSpeed bool
 	keep              time.Duration // 0 while it runs without --keep
 	to                *seal.Recipients
@@ -126,6 +134,9 @@ func (j *job) run(cmd *cobra.Command) error {
 		return cli.Usagef("backup: --encrypt-to needs a bucket, or - for an archive; a directory is not encrypted")
 	case !j.follow && !isBucket && IsContinuous(on, j.dest):
 		return fmt.Errorf("%s was made with --follow: give that flag, or back up into another directory", j.dest)
+	}
+	if err := j.checkBucketFlags(isBucket); err != nil {
+		return err
 	}
 	if err := checkDest(on, j.dest, cmd.OutOrStdout()); err != nil {
 		return err
@@ -147,6 +158,27 @@ func (j *job) run(cmd *cobra.Command) error {
 	}
 	options.Addrs = withFirst(options.Addrs, bitcask.OriginOfBackupOn(on.Disk(), j.dest).Addr)
 	return j.runOnce(cmd, options, func(ctx context.Context, s *source) (result, error) { return s.copyInto(ctx, j.dest) })
+}
+
+// checkBucketFlags also fills in the algorithm that a key of KMS implies.
+func (j *job) checkBucketFlags(isBucket bool) error {
+	sse := &j.options.ServerSide
+	if sse.KeyID != "" {
+		sse.Algorithm = cmp.Or(sse.Algorithm, "aws:kms")
+	}
+	switch {
+	case !isBucket && j.owner+sse.Algorithm != "":
+		return cli.Usagef("backup: --owner, --s3-sse and --s3-sse-kms-key-id need a bucket")
+	case j.owner != "" && !bucket.IsClusterID(j.owner):
+		return cli.Usagef(`--owner: %.80q is not the id of a cluster, which "raftcask cluster status" shows`, j.owner)
+	case !slices.Contains([]string{"", "AES256", "aws:kms", "aws:kms:dsse"}, sse.Algorithm):
+		return cli.Usagef("--s3-sse: %.40q is not AES256, aws:kms or aws:kms:dsse", sse.Algorithm)
+	case sse.KeyID != "" && sse.Algorithm == "AES256":
+		return cli.Usagef("backup: --s3-sse AES256 takes no key of KMS")
+	case len(sse.KeyID) > 2048 || strings.ContainsFunc(sse.KeyID, func(r rune) bool { return r <= ' ' || r > '~' }):
+		return cli.Usagef("--s3-sse-kms-key-id: a key has up to 2,048 characters of ASCII, and no spaces")
+	}
+	return nil
 }
 
 func (j *job) runFollow(cmd *cobra.Command, options client.Options) error {
@@ -185,11 +217,23 @@ func (j *job) openBucket(cmd *cobra.Command, options *client.Options) (*inBucket
 	if err != nil {
 		return nil, err
 	}
-	b, err := openBucket(cmd.Context(), store, j.to, j.keep, j.follow)
-	if err == nil {
-		options.Addrs = withFirst(options.Addrs, b.writer.LastNode(cmd.Context()))
+	how := "not encrypted (there is no --encrypt-to)"
+	if j.to.Fingerprint() != "" {
+		how = "encrypted with age"
 	}
-	return b, err
+	if algorithm := j.options.ServerSide.Algorithm; algorithm != "" {
+		how += "; the store is asked for " + algorithm
+	}
+	cli.Say(cmd.ErrOrStderr(), "backing up to %s at %s, %s", j.dest, store.Endpoint(), how)
+	debug.SetGCPercent(bucketGCPercent)
+	writer, err := bucket.NewWriter(cmd.Context(), store, j.to, bucket.Options{Keep: j.keep, Owner: j.owner, Say: sayTo(cmd)})
+	if err != nil {
+		return nil, err
+	}
+	for _, addr := range writer.LastNodes(cmd.Context()) {
+		options.Addrs = withFirst(options.Addrs, addr)
+	}
+	return &inBucket{store: store, writer: writer, follow: j.follow, say: sayTo(cmd)}, nil
 }
 
 // runOnce makes one backup with save, through the first node that lets it succeed.
@@ -201,7 +245,11 @@ func (j *job) runOnce(cmd *cobra.Command, options client.Options, save func(cont
 		if s, err = beginAtAny(ctx, &options); err != nil {
 			return fmt.Errorf("no backup was made: %w", err)
 		}
-		cli.Say(stderr, "backing up node %s at %s", s.Node, s.addr)
+		how := ""
+		if dest == stream {
+			how = ", " + encryption(j.to.Fingerprint() != "")
+		}
+		cli.Say(stderr, "backing up node %s at %s%s", s.Node, s.addr, how)
 		s.fullSpeed, s.stderr = j.fullSpeed, stderr
 		r, err = save(ctx, s)
 		options.Addrs = slices.DeleteFunc(slices.Clone(options.Addrs), func(addr string) bool { return addr == s.addr })

@@ -26,6 +26,8 @@ const (
 	retryPause = 500 * time.Millisecond
 	// lastWords is how long the log is still copied after an interrupt.
 	lastWords = 3 * time.Second
+	// lastAudit limits the check at the end of a run. Kubernetes kills a pod after 30 s.
+	lastAudit = 15 * time.Second
 	// baseEvery is the age at which a base gets a successor. It limits what a restore replays.
 	baseEvery = 24 * time.Hour
 	lockFile  = "LOCK"
@@ -44,7 +46,7 @@ type follower struct {
 
 	cluster string // set before the first signal in begun
 	begun   wait.Signal
-	// based is the index of the base from which the log's end could last be restored, plus one.
+	// based is the index of the base from which the log's end can be restored, plus one; or 0.
 	based   atomic.Uint64
 	start   uint64 // the entry after which this run has last begun the log; 0 if it has only gone on
 	reached bool   // a node has answered in this run
@@ -79,6 +81,13 @@ func (f *follower) run(ctx context.Context) (err error) {
 	bases.Wait()
 	if err = errors.Join(err, baseErr); err != nil {
 		return err
+	}
+	ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastAudit)
+	defer cancel()
+	if _, err := f.dest.audit(ending, true); isDamage(err) {
+		return fmt.Errorf("%w; the next run makes up for that", err)
+	} else if err != nil {
+		cli.Say(f.stderr, "the end of the backup could not be checked: %v", err)
 	}
 	_, restorable, err := f.dest.newest()
 	if err == nil && !restorable {
@@ -138,6 +147,9 @@ func (f *follower) copyLog(ctx context.Context) error {
 		before, tooOld, passing, refused := f.index(), 0, false, 0
 		for _, addr := range f.options.Addrs {
 			err := f.copyFrom(ctx, late, addr, &lost)
+			for errors.Is(err, errUncounted) {
+				err = f.copyFrom(ctx, late, addr, &lost)
+			}
 			if err == nil || isLocal(err) {
 				return err
 			}
@@ -169,6 +181,9 @@ func (f *follower) copyLog(ctx context.Context) error {
 	}
 }
 
+// errUncounted ends a connection whose requests the node must no longer count for the lag.
+var errUncounted = errors.New("the end of the log cannot be restored")
+
 // copyFrom copies the log from one node. It returns nil when ctx has ended, and it has all writes
 // that were acknowledged until then. The context late ends the connection. If lost is true, no node
 // has had the next entry, and the log begins anew.
@@ -198,6 +213,9 @@ func (f *follower) copyFrom(ctx, late context.Context, addr string, lost *bool) 
 		*lost, f.start = false, g.Index
 	}
 	for first, counted := true, false; ctx.Err() == nil; first = false {
+		if counted && f.based.Load() == 0 {
+			return errUncounted
+		}
 		if !counted && f.based.Load() > f.start {
 			// From now on, the node takes each request as proof that the entries before it can be
 			// restored. A node of release 0.7 refuses this.
@@ -285,11 +303,15 @@ func (f *follower) makeBases(ctx context.Context) error {
 }
 
 func (f *follower) tend(ctx context.Context) error {
+	wantsBase, err := f.dest.audit(ctx, false)
+	if err != nil {
+		return err
+	}
 	if err := f.prune(ctx); err != nil {
 		return err
 	}
 	newest, restorable, err := f.newest()
-	if err != nil || restorable && time.Since(time.UnixMilli(newest.millis)) < baseEvery {
+	if err != nil || restorable && !wantsBase && time.Since(time.UnixMilli(newest.millis)) < baseEvery {
 		return err
 	}
 	var errs []error
@@ -321,6 +343,8 @@ func (f *follower) newest() (_ base, restorable bool, _ error) {
 	b, restorable, err := f.dest.newest()
 	if restorable {
 		f.based.Store(b.index + 1)
+	} else {
+		f.based.Store(0)
 	}
 	return b, restorable, local(err)
 }

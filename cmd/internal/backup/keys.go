@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -37,10 +38,10 @@ var (
 )
 
 func (k *keysFlags) register(f *pflag.FlagSet) {
-	f.BoolVar(&k.all, "all", false, "bring back all databases of the backup")
-	f.Var(cli.Databases(&k.from), "db", "bring back the database with this `number`; may be repeated (default: that in --addr, or 0)")
-	f.StringArrayVar(&k.keys, "key", nil, "bring this `key` back into the running cluster; may be repeated")
-	f.StringArrayVar(&k.prefixes, "prefix", nil, "bring back the keys that begin with this `text`; may be repeated")
+	f.BoolVar(&k.all, "all", false, "restore all databases of the backup")
+	f.Var(cli.Databases(&k.from), "db", "restore the database with this `number`; may be repeated (default: that in --addr, or 0)")
+	f.StringArrayVar(&k.keys, "key", nil, "restore this `key` into the running cluster; may be repeated")
+	f.StringArrayVar(&k.prefixes, "prefix", nil, "restore the keys that begin with this `text`; may be repeated")
 	f.Var(cli.Databases(&k.to), "to-db", "write into the database with this `number`; one for each --db (default: the same database)")
 	f.StringVar(&k.toPrefix, "to-prefix", "", "put this `text` before each key")
 	f.BoolVar(&k.replace, "replace", false, "overwrite the keys that exist in the running cluster")
@@ -114,6 +115,11 @@ func (k *keysFlags) bringBack(cmd *cobra.Command, c *cli.Connection, src origin,
 	if err != nil {
 		return err
 	}
+	if src.isBucket(cmd.Context()) {
+		if err := reach(cmd.Context(), c); err != nil {
+			return fmt.Errorf("nothing was brought back from %s: %w", src.name, err)
+		}
+	}
 	dir, err := os.MkdirTemp("", "raftcask-restore-")
 	if err != nil {
 		return err
@@ -152,6 +158,23 @@ func (k *keysFlags) bringBack(cmd *cobra.Command, c *cli.Connection, src origin,
 		from.Prefixes = []string{""}
 	}
 	return redismove.FromBackup(cmd, from, redismove.Target{Connection: c, Prefix: k.toPrefix, Keep: !k.replace})
+}
+
+// reach finds a wrong address or password before a long download.
+func reach(ctx context.Context, c *cli.Connection) error {
+	options, err := c.Options()
+	if err != nil {
+		return err
+	}
+	sdk, err := client.New(options)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = sdk.Close() }() // nothing was written
+	if _, err := sdk.Do(ctx, "PING"); !isRefusal(asRefusal(err), "NOPERM") {
+		return err
+	}
+	return nil
 }
 
 // evaluate runs a read on a store.

@@ -1,13 +1,13 @@
 package backup
 
 import (
+	"fmt"
 	"math"
 	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/sys/flagset"
 )
 
@@ -43,7 +43,7 @@ func (t target) within(h *continuous) target {
 	return target{latest.index, t.millis, t.number}
 }
 
-// parseTarget reads the value of --until.
+// parseTarget reads the value of --until or --since.
 func parseTarget(text string, now time.Time) (target, error) {
 	text = strings.Join(strings.Fields(text), " ")
 	if number, err := strconv.ParseUint(text, 10, 63); err == nil {
@@ -57,7 +57,7 @@ func parseTarget(text string, now time.Time) (target, error) {
 			return target{index: latest.index, millis: at.UnixMilli()}, nil
 		}
 	}
-	return target{}, cli.Usagef(`--until: %.40q is neither a revision nor a time such as 2026-03-14T09:26:00Z, "2026-03-14 10:26" or "10m ago"`, text)
+	return target{}, fmt.Errorf(`%.40q is neither a revision nor a time such as 2026-03-14T09:26:00Z, "2026-03-14 10:26" or "10m ago"`, text)
 }
 
 var unixDigits = regexp.MustCompile(`^(\d{10})(?:\.(\d{1,9})|(\d{3}|\d{6}|\d{9}))?$`)

@@ -4,13 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"path/filepath"
 	"slices"
 	"sync"
-
-	"github.com/spf13/cobra"
 
 	"github.com/raftcask/raftcask/cmd/internal/backup/bucket"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
@@ -26,7 +25,6 @@ type mount struct {
 	stop   context.CancelFunc
 	reader *bucket.Reader
 	backup *continuous
-	others []string                // the addresses of the other clusters' places
 	logs   map[string][]bucket.Log // the objects of each log file, by its path
 
 	mu     sync.Mutex
@@ -34,54 +32,18 @@ type mount struct {
 	failed error // of the first read of a whole copy that has failed
 }
 
-// mountBucket mounts the latest cluster whose backup begins before a moment. If whole is false, the
-// mount may lack the log before the last base.
-func mountBucket(cmd *cobra.Command, src origin, until target, whole bool) (*mount, error) {
-	store, err := src.open(cmd, src.name)
-	if err != nil {
-		return nil, err
-	}
-	readers, err := bucket.Readers(cmd.Context(), store, src.identities)
-	if err != nil {
-		return nil, err
-	}
-	var m *mount
-	for _, r := range readers {
-		if len(r.Bases) == 0 {
-			cli.Say(cmd.ErrOrStderr(), "%s has no whole copy, so none of that cluster's writes can be restored", r.Address())
-			continue
-		}
-		from := uint64(0)
-		if !whole {
-			from = r.Bases[len(r.Bases)-1].Index
-		}
-		if err := r.ListLogs(cmd.Context(), from); err != nil {
-			return nil, err
-		}
-		if m = newMount(r); m.backup.baseFor(until.within(m.backup)) >= 0 {
-			break
-		}
-	}
-	for _, r := range readers {
-		if r != m.reader && len(r.Bases) > 0 {
-			m.others = append(m.others, r.Address())
-		}
-	}
-	m.ctx, m.stop = context.WithCancel(cmd.Context())
-	return m, nil
-}
-
-// newMount joins the log objects to files. One begins at each base, so that a replay need not read
-// what comes before.
-func newMount(r *bucket.Reader) *mount {
+// newMount joins the listed log objects to files. One begins at each base and with the entry split,
+// so that nobody needs to read what comes before.
+func newMount(ctx context.Context, r *bucket.Reader, split uint64) *mount {
 	m := &mount{FS: vfs.OS(), reader: r, logs: map[string][]bucket.Log{}, files: map[bucket.Base][]bucket.File{}}
-	h := &continuous{fs: m, dir: r.Address(), cluster: r.Cluster, bases: basesOf(r.Bases)}
+	h := &continuous{fs: m, dir: r.Address(), cluster: r.ID, bases: basesOf(r.Bases)}
 	m.backup = h
+	m.ctx, m.stop = context.WithCancel(ctx)
 	var size int64
 	var path string
 	for i, l := range r.Logs {
 		atBase := slices.ContainsFunc(h.bases, func(b base) bool { return l.First <= b.index+1 && b.index < l.Last })
-		if i == 0 || atBase || l.First != r.Logs[i-1].Last+1 || l.Start != r.Logs[i-1].Start || size >= logFileBytes {
+		if i == 0 || atBase || l.First == split || l.First != r.Logs[i-1].Last+1 || l.Start != r.Logs[i-1].Start || size >= logFileBytes {
 			file := logFile{l.Start, l.First}
 			h.logs, path, size = append(h.logs, file), h.path(file.name()), 0
 		}
@@ -188,12 +150,33 @@ func (m *mount) skim(l logFile, fn func(entrylog.Record) error) (int64, error) {
 	logs := m.logs[m.backup.path(l.name())]
 	faults, err := m.reader.Verify(m.ctx, objectsOf(logs))
 	for i, l := range logs {
-		err = cmp.Or(err, faults[i])
-		for index := l.First; err == nil && index <= l.Last; index++ {
-			err = fn(entrylog.Record{Index: index, Time: l.Millis})
+		if err == nil {
+			err = faults[i]
+		}
+		if err == nil {
+			err = recordsByName(l, fn)
 		}
 	}
 	return 0, err
+}
+
+// recordsByName calls fn with an empty record for each entry of a log object.
+func recordsByName(l bucket.Log, fn func(entrylog.Record) error) (err error) {
+	for index := l.First; err == nil && index <= l.Last; index++ {
+		err = fn(entrylog.Record{Index: index, Time: l.Millis})
+	}
+	return err
+}
+
+// showDownloads reports the progress of a restore until it is stopped.
+func showDownloads(stderr io.Writer, r *bucket.Reader) *cli.Progress {
+	allObjects, allBytes := r.Expected()
+	cli.Say(stderr, "reading %s with %s", cli.Counted(int(allObjects), "object"), cli.HumanSize(allBytes))
+	return cli.ShowProgress(stderr, func() string {
+		objects, bytes := r.Downloaded()
+		objects, bytes = min(objects, allObjects), min(bytes, allBytes)
+		return fmt.Sprintf("%d of %d objects (%d%%), %s of %s", objects, allObjects, 100*objects/max(allObjects, 1), cli.HumanSize(bytes), cli.HumanSize(allBytes))
+	})
 }
 
 func objectsOf(logs []bucket.Log) (objects []bucket.Object) {

@@ -1,19 +1,16 @@
 package backup
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
-	"github.com/raftcask/raftcask/cmd/internal/backup/bucket"
 	"github.com/raftcask/raftcask/cmd/internal/backup/s3"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/paths"
@@ -28,7 +25,7 @@ func NewRestore() *cobra.Command {
 	c := new(cli.Connection)
 	cmd := &cobra.Command{
 		Use:   "restore SRC [DIR]",
-		Short: "Make a new cluster from a backup, or bring keys back",
+		Short: "Restore a backup as a new cluster, or into a running one",
 		Long: `Make DIR the data directory of the first node of a new cluster, with the data and
 the users of a backup. SRC is what "raftcask backup" made: a directory,
 s3://BUCKET/PREFIX, a file with an archive, or - for an archive on standard input.
@@ -36,16 +33,20 @@ An archive may be compressed with gzip, zstd or bzip2. An encrypted backup needs
 --identity. DIR must be empty or not exist. Every checksum is verified. If the
 restore fails, it leaves nothing behind.
 
-Without DIR, the keys that --all, --db, --prefix or --key select are brought back
-into the running cluster at --addr; with --to-db or --to-prefix, beside the live
-ones. A key that exists there stays as it is, and is listed. --merge adds the lost
-members to it, as a queue needs that has got new jobs, and --replace overwrites it.
---dry-run shows what would happen. The backup is unpacked in TMPDIR meanwhile.
+SRC may also be a directory to which a bucket's prefix was copied. PREFIX selects the
+latest cluster that backs up there, and PREFIX/CLUSTER-ID selects a particular one.
 
-If SRC is a bucket or was made with --follow, --until chooses the moment: a
-revision, which is included, or a time, which is not. A time may be a date,
-"2026-03-14 10:26", a Unix time, or "10m ago". Without a zone it is local.
-"raftcask inspect" shows the moments that a backup has.
+Without DIR, the keys that --all, --db, --prefix or --key select are restored into the
+running cluster at --addr. --to-db and --to-prefix restore them under other names, and
+leave the live keys alone. By default, a key that exists in the cluster is listed and
+not changed. --merge adds the lost members to such a key, for example to a queue that
+has received new jobs, and --replace overwrites it. --dry-run shows what would happen.
+The backup is unpacked in TMPDIR meanwhile.
+
+If SRC is a bucket or was made with --follow, --until chooses the moment: a revision,
+which is included, or a time, which is not. A time may be a date, "2026-03-14 10:26",
+a Unix time, or "10m ago". A time without a time zone is local time. "raftcask
+inspect" shows the moments that a backup has.
 
 If only some nodes have lost their data, restore nothing: they get it from the
 others. Otherwise stop all old nodes, and start them with empty directories once
@@ -56,7 +57,7 @@ the restored node runs.` + bucketHelp,
 			if cmd.Flags().Changed("until") {
 				var err error
 				if moment, err = parseTarget(until, time.Now()); err != nil {
-					return err
+					return cli.Usagef("--until: %v", err)
 				}
 			}
 			selects := slices.ContainsFunc(selectingFlags, cmd.Flags().Changed)
@@ -74,6 +75,7 @@ the restored node runs.` + bucketHelp,
 	}
 	cmd.Flags().StringVar(&until, "until", "", "`revision or time` to restore, such as 2026-03-14T09:26:00Z or 10m (default: the end of the backup)")
 	cmd.Flags().StringVar(&id, "id", "", "`name` of the node (default: a generated one)")
+	cmd.Flags().BoolVar(&src.latestCluster, "latest-cluster", false, "refuse an --until that selects an earlier cluster in the bucket; it may be left over from an earlier restore")
 	src.register(cmd)
 	keys.register(cmd.Flags())
 	c.Register(cmd, true)
@@ -120,14 +122,14 @@ func restoreFrom(cmd *cobra.Command, src origin, dir, id string, until target) (
 	ctx := cmd.Context()
 	on := cli.ComputerOf(ctx)
 	switch {
-	case s3.IsAddress(src.name):
+	case src.isBucket(ctx):
 		return restoreBucket(cmd, src, dir, id, until)
 	case src.name != stream && IsContinuous(on, src.name):
 		h, err := readContinuous(on, src.name)
 		if err != nil {
 			return nil, err
 		}
-		return h.restore(ctx, dir, id, until, cmd.ErrOrStderr())
+		return h.restore(ctx, dir, id, until, sayTo(cmd))
 	case until != latest:
 		return nil, errors.New(`--until needs the directory of "raftcask backup --follow", or a bucket; any other backup has only one moment`)
 	}
@@ -140,36 +142,6 @@ func restoreFrom(cmd *cobra.Command, src origin, dir, id string, until target) (
 		return err
 	})
 	return r, err
-}
-
-// restoreBucket goes back from a damaged base to an earlier one, if the log leads on from there.
-func restoreBucket(cmd *cobra.Command, src origin, dir, id string, until target) (*datadir.Recovery, error) {
-	var damaged []base
-	var damage error // of the first base that was tried
-	for {
-		m, err := mountBucket(cmd, src, until, until != latest || damage != nil)
-		if err != nil {
-			return nil, err
-		}
-		h := m.backup
-		if h.damaged = damaged; damage != nil && (len(h.logs) == 0 || h.baseFor(until.within(h)) < 0) {
-			return nil, m.close(damage)
-		}
-		if damage != nil {
-			cli.Say(cmd.ErrOrStderr(), "a whole copy is damaged, so the one before it is tried")
-		} else if len(m.others) > 0 {
-			cli.Say(cmd.ErrOrStderr(), "restoring %s; the bucket also has %s", h.dir, strings.Join(m.others, ", "))
-		}
-		r, err := h.restore(m.context(), dir, id, until, cmd.ErrOrStderr())
-		if err = m.close(err); err == nil {
-			return r, nil
-		}
-		if !errors.Is(m.failed, bucket.ErrDamaged) {
-			return nil, errors.Join(damage, err)
-		}
-		damaged = append(damaged, h.bases[h.baseFor(until.within(h))])
-		damage = cmp.Or(damage, fmt.Errorf(`%w; "raftcask inspect %s" shows the moments that --until can restore`, err, paths.ShellWord(h.dir)))
-	}
 }
 
 // restoredNode is the first node of a new cluster.

@@ -49,10 +49,10 @@ func New() *cobra.Command {
 		Short: "Measure how fast a running cluster answers",
 		Long: `Measure how fast a running cluster answers, through the Go SDK and from this machine.
 
-Without --rate it finds out how much the cluster can do: each of --clients sends one
-request after another. With --rate it finds out what users see: requests are due at
-fixed times, whether or not earlier ones have been answered, and the latency of each
-counts from the time when it was due.
+Without --rate it measures the highest throughput: each of --clients sends one request
+after another. With --rate it measures the latency under a fixed load: requests are
+due at fixed times, whether or not earlier ones have been answered, and the latency of
+each counts from the time when it was due.
 
 Latencies are those of requests that succeeded. An unknown outcome is a write that may
 or may not have been applied. "mixed" is nine reads for each write.
@@ -74,7 +74,7 @@ it early, with the result so far.`,
 	o.OnKeys = true
 	o.Register(cmd, true)
 	f := cmd.Flags()
-	f.Var(flagset.Choice(&o.requests, sets, gets, mixed), "requests", "what to ask for")
+	f.Var(flagset.Choice(&o.requests, sets, gets, mixed), "requests", "kind of requests to send")
 	f.Var(flagset.Count(&o.clients, 1, mostAtOnce), "clients", "clients that send one request after another")
 	f.Var(flagset.Count(&o.rate, 0, 1_000_000), "rate", "requests a second, sent when they are due (default: as many as the clients make)")
 	f.Var(flagset.Duration(&o.duration), "duration", "how long to measure")

@@ -59,7 +59,7 @@ func (o *options) register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&o.prefix, "prefix", "", "text in front of each key")
 	f.Var(flagset.Choice(&o.format, formatConsul, formatLines, formatCSV, formatTSV, formatMap, formatRawTSV, formatList, formatEtcd),
-		"format", "`form` of the file: consul, jsonl, csv, tsv, map, raw-tsv, list or etcd (default: by its contents)")
+		"format", "`format` of the file: consul, jsonl, csv, tsv, map, raw-tsv, list or etcd (default: by its contents)")
 	f.BoolVar(&o.links, "follow-links", false, "follow symbolic links that stay inside the directory")
 	f.Var(flagset.Count(&o.workers, 1, 1024), "workers", "files, or batches of keys, that are processed at the same time")
 	o.redis.Register(f)

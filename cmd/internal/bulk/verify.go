@@ -27,16 +27,16 @@ func NewVerify() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify SOURCE",
 		Short: "Compare the store with a file, a directory tree, Redis or etcd",
-		Long: `Compare every regular file under the directory SOURCE with the value of its key, byte by
-byte, and report what is missing or different. If SOURCE is a file that import reads, or -,
-compare its keys, values and flags. If SOURCE is an RDB file, or a URL as for import, compare
-the keys of Redis: types, contents, consumer groups, and expiry times, which may be 2 seconds
-earlier or 30 seconds later in the cluster.
-Of a running etcd or its snapshot, compare values, revisions, versions and leases.
+		Long: `Compare every regular file under the directory SOURCE with the value of its key, byte
+by byte, and report what is missing or different. If SOURCE is a file that import
+reads, or -, compare its keys, values and flags. If SOURCE is an RDB file, or a URL as
+for import, compare the keys of Redis: types, contents, consumer groups, and expiry
+times, which may be 2 seconds earlier or 30 seconds later in the cluster. If SOURCE is
+a running etcd or its snapshot, compare values, revisions, versions and leases.
 
 The values are read through the node that --addr names, and no other. With several
-addresses, they are read through each running node in turn. A node that is down is passed
-over, unless --all-nodes is given.`,
+addresses, they are read through each running node in turn. A node that is down is
+skipped, unless --all-nodes is given.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			through := func(addr string) error { return verifyThrough(cmd, addr, args[0], o, exact) }
 			if frometcd.Is(args[0]) {

@@ -18,10 +18,10 @@ import (
 func newBackup() *cobra.Command {
 	return newCommand("backup SRC DST", "Copy a store as it is now", `Copy a store as it is at one moment into DST, while it may be in use. If DST holds an
 older backup of the store, only segments that are not there yet are copied; the older
-backup stays usable until the new one is complete. The other cask commands read a backup
-too. A store that was restored from a backup needs a DST of its own. DST is a local
-directory. A backup of a node has what that node has: if the node is stopped, a warning
-says how old its data is.`, func(cmd *cobra.Command, o *options, args []string) (cli.Result, bool, error) {
+backup stays usable until the new one is complete. The other cask commands read a
+backup too. A store that was restored from a backup needs a DST of its own. DST is a
+local directory. A backup of a node contains only the writes that have reached that
+node: if the node is stopped, a warning says how old its data is.`, func(cmd *cobra.Command, o *options, args []string) (cli.Result, bool, error) {
 		if err := paths.CheckLocal("DST", args[1]); err != nil {
 			return nil, false, err
 		}

@@ -21,9 +21,10 @@ import (
 
 func newVerify() *cobra.Command {
 	return newCommand("verify DIR", "Read every byte of a store and check its checksums", `Read every byte of a store and check its checksums: the manifest, every segment up to
-its last entry, and every hint, which is compared with its segment. In collections,
-check that each part fits, and belongs to exactly one key or to the trash. Damage is printed
-with file and offset, or with its key, and makes the exit code 1. Nothing is changed.`, func(cmd *cobra.Command, o *options, args []string) (cli.Result, bool, error) {
+its last entry, and every hint, which is compared with its segment. Also check that
+each record of a collection is consistent with its parent, and belongs to exactly one
+key or to a deleted collection. Damage is printed with file and offset, or with its
+key, and makes the exit code 1. Nothing is changed.`, func(cmd *cobra.Command, o *options, args []string) (cli.Result, bool, error) {
 		dir, err := find(cmd.Context(), args[0])
 		if err != nil {
 			return nil, false, err
@@ -68,7 +69,7 @@ func (v verified) WriteText(w io.Writer) error {
 }
 
 func newStats() *cobra.Command {
-	return newCommand("stats DIR", "Show how much a store holds and how much of it is dead", "", onStore(func(_ *cobra.Command, dir string, s *bitcask.Store, _ []string) (cli.Result, error) {
+	return newCommand("stats DIR", "Show how much a store holds and how much of it is garbage", "", onStore(func(_ *cobra.Command, dir string, s *bitcask.Store, _ []string) (cli.Result, error) {
 		return statsOf(dir, s), nil
 	}))
 }
@@ -117,10 +118,10 @@ func newDump() *cobra.Command {
 		Use:   "dump DIR",
 		Short: "Print every record in the files of a store",
 		Long: `Print every record in the files of a store, in their order. This includes old values,
-deletes, and entries that are not committed. With --live, print each key once, with the
-value that a reader would get; of a collection, only its type is printed. Text has one
-line per record, with long values cut. JSON has one object per line, with keys and values
-in base64. Damage is printed as a line too, and makes the exit code 1.`,
+deletes, and entries that are not committed. With --live, print each key once, with
+the value that a reader would get; for a collection, print only its type. Text has one
+line per record, with long values cut. JSON has one object per line, with keys and
+values in base64. Damage is printed as a line too, and makes the exit code 1.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			dir, err := find(cmd.Context(), args[0])
 			if err != nil {
@@ -140,7 +141,7 @@ in base64. Damage is printed as a line too, and makes the exit code 1.`,
 		},
 	}
 	o.Register(cmd)
-	cmd.Flags().BoolVar(&live, "live", false, "only what a reader would find")
+	cmd.Flags().BoolVar(&live, "live", false, "print only the current value of each key")
 	return cmd
 }
 

@@ -26,11 +26,11 @@ func NewRecover() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "recover DIR...",
 		Short: "Make a new cluster from what survived, when most nodes are lost for good",
-		Long: `Make a new cluster of one node out of a data directory, when so many nodes are lost for
-good that the rest cannot work. Name the data directories of all nodes that survived, on
-this machine (copies will do); their processes must be stopped. The one that has seen most
-of the log becomes the new cluster. Every byte of it is checked first. Without --yes the
-command only says what it would do, and what may be lost.
+		Long: `Make a new cluster of one node out of a data directory, when so many nodes are lost
+for good that the rest cannot work. Name the data directories of all nodes that
+survived, on this machine (copies will do); their processes must be stopped. The
+directory with the newest log becomes the new cluster. Every byte of it is checked
+first. Without --yes the command only says what it would do, and what may be lost.
 
 Writes that only the lost nodes had are lost, acknowledged ones too if a majority of the
 nodes is gone. The new cluster has an id of its own, and refuses all other directories of
@@ -41,10 +41,10 @@ cluster need a directory of their own, too.
 
 When no directory survived, --backup makes the new cluster out of what "raftcask cask
 backup" or "raftcask cask salvage" made. It takes one DIR, which must be empty or not
-exist, and --id names the node. Every checksum is checked. It needs no --yes, because it
-replaces nothing. Stop all other nodes first, and start them with other, empty directories
-afterwards: nodes that lost their data may have founded a new cluster together, which would
-go on beside this one.`,
+exist, and --id names the node. Every checksum is checked. It needs no --yes, because
+it replaces nothing. Stop all other nodes first, and start them with other, empty
+directories afterwards: nodes that lost their data may have created a new cluster
+together, which would keep running beside this one.`,
 		RunE: func(cmd *cobra.Command, dirs []string) error {
 			if from != "" {
 				if len(dirs) != 1 {

@@ -56,7 +56,7 @@ func (c *Connection) Register(cmd *cobra.Command, tables bool) {
 	f.BoolVar(&c.tls, "tls", false, "connect with TLS")
 	f.Var(flagset.Path(&c.tlsFiles.ca), "tls-ca", "`file` with the authority that signed the nodes' certificates (default: those of the system)")
 	f.Var(flagset.Path(&c.tlsFiles.cert), "tls-cert", "`file` with a certificate for this client")
-	f.Var(flagset.Path(&c.tlsFiles.key), "tls-key", "`file` with its key")
+	f.Var(flagset.Path(&c.tlsFiles.key), "tls-key", "`file` with the private key of that certificate")
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error { return c.load(cmd) }
 	f.Var(flagset.Duration(&c.Timeout), "timeout", "how long to wait for an answer")
 	if tables {

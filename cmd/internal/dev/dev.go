@@ -25,6 +25,7 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/sys/flagset"
 	"github.com/raftcask/raftcask/internal/sys/logging"
+	"github.com/raftcask/raftcask/internal/sys/native"
 )
 
 // These are the distances of a node's other ports from its RESP port. Tools depend on them.
@@ -157,9 +158,9 @@ type node struct {
 	resp, http, peer, gossip string
 	etcd                     string // empty without --etcd
 
-	process *os.Process // nil: it does not run
-	pid     int         // of the last process
-	logFrom int64       // where the log of this process begins in node.log
+	process *native.Child // nil: it does not run
+	pid     int           // of the last process
+	logFrom int64         // where the log of this process begins in node.log
 }
 
 func (n *node) file(name string) string { return filepath.Join(n.dir, name) }

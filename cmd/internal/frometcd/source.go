@@ -66,7 +66,7 @@ func (f *Flags) Register(set *pflag.FlagSet) {
 	set.Var(flagset.Path(&f.password), "etcd-password-file", "`file` with the password of etcd's user, instead of the one in its URL")
 	set.Var(flagset.Path(&f.ca), "etcd-tls-ca", "`file` with the authority that signed the certificate of etcd (default: those of the system)")
 	set.Var(flagset.Path(&f.cert), "etcd-tls-cert", "`file` with a client certificate for etcd")
-	set.Var(flagset.Path(&f.key), "etcd-tls-key", "`file` with its key")
+	set.Var(flagset.Path(&f.key), "etcd-tls-key", "`file` with the private key of that certificate")
 }
 
 // source is the keys of an etcd at one revision, and its leases.

@@ -53,6 +53,23 @@ func newShrink() *cobra.Command {
 		})
 	cmd.Flags().Var(flagset.Count(&s.replicas, 1, 99), "replicas", "number of pods that stay")
 	_ = cmd.MarkFlagRequired("replicas") // it exists
+	load, run := cmd.PreRunE, cmd.RunE
+	cmd.PreRunE = nil
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		noLogin := load(cmd, args)
+		if noLogin == nil {
+			_, noLogin = c.Options()
+		}
+		if noLogin == nil {
+			return run(cmd, args)
+		}
+		api, err := inPod()
+		if err != nil {
+			return noLogin
+		}
+		s.api, s.name, s.out = api, args[0], cmd.OutOrStdout()
+		return s.runWithoutLogin(cmd.Context(), noLogin)
+	}
 	return cmd
 }
 
@@ -101,6 +118,22 @@ func (s *shrinker) run(ctx context.Context) error {
 		fmt.Fprintf(s.out, "the claim %s goes with its pod\n", claimOf(pod))
 	}
 	return nil
+}
+
+// runWithoutLogin succeeds if no pod goes. Argo CD runs the hook before each sync, also before the
+// one that makes the Secret.
+func (s *shrinker) runWithoutLogin(ctx context.Context, noLogin error) error {
+	set, err := s.api.statefulSet(ctx, s.name)
+	switch {
+	case errors.Is(err, errNotFound):
+		return nil
+	case err != nil:
+		return err
+	case set.Spec.Replicas > s.replicas:
+		return fmt.Errorf("%s keeps its %d pods and their volumes: %w", s.name, set.Spec.Replicas, noLogin)
+	}
+	_, err = fmt.Fprintf(s.out, "no pod goes, so the cluster stays as it is: %v\n", noLogin)
+	return err
 }
 
 // removeMembers removes one member after the other, and returns their names.

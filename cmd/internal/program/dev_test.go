@@ -12,7 +12,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
@@ -188,9 +187,6 @@ func TestDevRestartsANode(t *testing.T) {
 }
 
 func TestNodesDieWithDev(t *testing.T) {
-	if runtime.GOOS != "linux" {
-		t.Skip("this system has no signal for the death of a parent")
-	}
 	dev, _ := startDev(t, 3, "--dir", t.TempDir())
 	pids := dev.pids(t)
 	dev.signal(syscall.SIGKILL)

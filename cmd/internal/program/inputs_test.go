@@ -49,6 +49,7 @@ func TestCheckFindsMistakesAndChangesNothing(t *testing.T) {
 		{config("client-memory: 1.5GiB"), cli.ExitDone, `client-memory: "1536MiB"`},
 		{config("# nothing"), cli.ExitDone, "has no settings"},
 		{[]string{"--resp-addr", ":7379"}, cli.ExitDone, "listens only on 127.0.0.1 (--resp-addr :7379)"},
+		{[]string{"--join", "192.0.2.1:10379"}, cli.ExitDone, "no other machine can reach this node"},
 		{config("id: n1\n---\ntls-cert: c\n"), cli.ExitUsage, "line 2: only one document"},
 		{config("join:\n\t- a\n"), cli.ExitUsage, "line 2 is indented with a tab"},
 		{config("resp-addr: [::1]:7379\n"), cli.ExitUsage, "line 1: in YAML, an address that begins with [ or * needs quotes"},

@@ -3,9 +3,7 @@ package program
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -172,7 +170,7 @@ func alive(pid int) bool {
 	// Signal 0 also reaches a dead process whose parent has not waited for it. Its state is Z.
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
-		return syscall.Kill(pid, 0) == nil && !errors.Is(err, fs.ErrNotExist)
+		return syscall.Kill(pid, 0) == nil
 	}
 	_, rest, _ := bytes.Cut(stat, []byte(") "))
 	return !bytes.HasPrefix(rest, []byte("Z"))

@@ -66,22 +66,25 @@ func newRoot() *cobra.Command {
 	root := cli.Group(
 		&cobra.Command{
 			Use:   "raftcask",
-			Short: "A replicated key-value store that speaks the Redis protocol",
-			Long: `A replicated key-value store that speaks the Redis protocol.
+			Short: "A replicated key-value store with the protocols of Redis, etcd and Consul",
+			Long: `A replicated key-value store with the protocols of Redis, etcd and Consul.
 An OK means that a majority of the nodes has the write on disk.`,
 			Version: versionText(), // for --version and -v
 		},
-		serve.New(programVersion()), dev.New(),
-		kv.NewGet(), kv.NewSet(), kv.NewDel(), kv.NewList(), kv.NewWatch(), shell.New(),
-		locked.New(),
-		admin.NewCluster(), serve.NewHealth(), admin.NewDoctor(),
-		bulk.NewImport(), bulk.NewExport(), bulk.NewVerify(),
-		backup.New(), backup.NewInspect(), backup.NewRestore(),
-		bench.New(),
-		cask.New(), cask.NewRecover(),
-		serve.NewSecret(), serve.NewPrepareUnit(), kubernetes.New(),
-		newVersion(),
+		newVersion(), serve.NewPrepareUnit(), kubernetes.New(),
 	)
+	add := func(title string, commands ...*cobra.Command) {
+		root.AddGroup(&cobra.Group{ID: title, Title: title})
+		for _, c := range commands {
+			c.GroupID = title
+		}
+		root.AddCommand(commands...)
+	}
+	add("Node Commands:", serve.New(programVersion()), dev.New(), serve.NewSecret(), serve.NewHealth())
+	add("Data Commands:", kv.NewGet(), kv.NewSet(), kv.NewDel(), kv.NewList(), kv.NewWatch(), shell.New(), locked.New())
+	add("Cluster Commands:", admin.NewCluster(), admin.NewDoctor(), bench.New())
+	add("Migration Commands:", bulk.NewImport(), bulk.NewExport(), bulk.NewVerify())
+	add("Backup and Recovery Commands:", backup.New(), backup.NewInspect(), backup.NewRestore(), cask.New(), cask.NewRecover())
 	root.SetVersionTemplate("raftcask {{.Version}}\n")
 	return root
 }

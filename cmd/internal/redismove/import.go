@@ -191,6 +191,9 @@ func (p *pair) copyString(ctx context.Context, k *key) error {
 		return errGone
 	}
 	answer, err := p.to.one(ctx, p.writeCommand(k, text(value))...)
+	if mayFitAsBitmap(text(value), err) {
+		return p.copyBitmap(ctx, k, text(value))
+	}
 	if err == nil && answer == nil {
 		return errExists
 	}

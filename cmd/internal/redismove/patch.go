@@ -91,13 +91,18 @@ func (p *pair) patchString(ctx context.Context, k *key) error {
 	if err != nil {
 		return err
 	}
-	switch ours, err := p.to.one(ctx, "GET", k.stored); {
+	ours, err := p.to.one(ctx, "GET", k.stored)
+	switch {
 	case theirs == nil:
 		return errGone
 	case err != nil || ours == theirs:
 		return err
 	}
-	return p.applyAll(ctx, command{"SET", k.stored, theirs})
+	err = p.applyAll(ctx, command{"SET", k.stored, theirs})
+	if mayFitAsBitmap(text(theirs), err) {
+		return p.patchBitmap(ctx, k, text(ours), text(theirs))
+	}
+	return err
 }
 
 // patchMembers patches a hash, a set or a sorted set. It reports whether a field may expire.

@@ -43,7 +43,7 @@ func (f *Flags) Register(set *pflag.FlagSet) {
 	set.Var(flagset.Path(&f.password), "redis-password-file", "`file` with the password of the Redis server, instead of the one in its URL")
 	set.Var(flagset.Path(&f.ca), "redis-tls-ca", "`file` with the authority that signed the certificate of the Redis server (default: those of the system)")
 	set.Var(flagset.Path(&f.cert), "redis-tls-cert", "`file` with a client certificate for the Redis server")
-	set.Var(flagset.Path(&f.key), "redis-tls-key", "`file` with its key")
+	set.Var(flagset.Path(&f.key), "redis-tls-key", "`file` with the private key of that certificate")
 	set.Func("redis-sentinel", "`addresses` of the Redis server's Sentinels, with commas between them, each as host:port or as a redis:// or rediss:// URL with the Sentinels' user; or none, to ask no Sentinel (default: those that announce themselves)", f.addSentinels)
 	set.Var(flagset.Path(&f.sentinelPassword), "redis-sentinel-password-file", "`file` with the password of the Sentinels (default: none, or that of the Redis server)")
 	set.Var(flagset.Name(&f.masterName), "redis-master-name", "`name` of the master, if the URL names a Sentinel that has several")

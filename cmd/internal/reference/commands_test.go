@@ -19,7 +19,7 @@ var groups = []struct{ title, names string }{
 	{"Geo", "geo"}, {"Streams", "stream"}, {"Keys", "generic"}, {"Bits", "bitmap"}, {"HyperLogLog", "hyperloglog"},
 	{"Transactions", "transactions"},
 	{"Scripts", "scripting"}, {"Connections", "connection"}, {"Server", "server"},
-	{"Finding the nodes", "cluster sentinel pubsub"},
+	{"Pub/Sub messages", "pubsub"}, {"Finding the nodes", "cluster sentinel"},
 }
 
 // commandTables returns an index, and a section for each group.
@@ -66,9 +66,6 @@ func commandRow(s *command.Spec) string {
 
 func describe(s *command.Spec, separator string) string {
 	text := prose(s.Summary)
-	if s.Level > 0 {
-		text += fmt.Sprintf(" Needs [feature level](../upgrade.md) %d.", s.Level)
-	}
 	if s.Difference != "" {
 		text += separator + "**Difference:** " + prose(s.Difference)
 	}

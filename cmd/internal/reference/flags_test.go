@@ -19,9 +19,10 @@ import (
 var topics = []struct{ title, pattern string }{
 	{"Node", `^(config|id|data|stop-timeout)$`},
 	{"Addresses", `-(addr|advertise)$`},
-	{"Cluster", `^(bootstrap-|join|non-voter|voters|replace-|manual-repair|max-level|read-lease)`},
-	{"Security", `^(secret|password|reset-|insecure|tls-|peer-)`},
-	{"Clients and scripts", `^(max-|client-|script-)`},
+	{"Cluster", `^(bootstrap-|join|non-voter|voters|replace-|manual-repair|max-level|read-lease|zone)`},
+	{"Security", `^(secret|password|reset-|insecure|http-api|tls-|peer-)`},
+	{"Clients and scripts", `^(max-|client-|script-|redis-mode|single-redis|leader-wait|idle-timeout|sentinel-)`},
+	{"etcd's API", `^etcd-`},
 	{"Storage", `-bytes$`},
 	{"Logs", `log`},
 	{"Others", ``},

@@ -146,10 +146,10 @@ func (n *node) config(t *testing.T, kind string) string {
 // metricTopics sorts the metrics by their names. A metric belongs to the first topic that matches.
 var metricTopics = []struct{ title, pattern string }{
 	{"etcd's API", `^raftcask_etcd_`},
-	{"Health", `_(info|ready|insecure|writes_possible|failure_tolerance|feature_level|certificate_.*|last_backup_.*|log_lines_.*|clock_.*)$`},
-	{"Clients", `client|command|batch|login`},
+	{"Health", `_(info|ready|insecure|writes_possible|failure_tolerance|feature_level|certificate_.*|last_backup_.*|log_lines_.*|backup_lag_.*|critical_zones|clock_.*)$`},
+	{"Clients", `client|command|batch_|login|pubsub|tracking|watch|waits_cut_off|held_writes`},
 	{"Replication", `leader|election|term|(applied|commit)_index|raft_|snapshot|peer|pending`},
-	{"Writes and reads", `operations|entr|propos|overloaded|reads|confirmation|sync`},
+	{"Writes and reads", `operations|entr|propos|overloaded|reads|forward|confirmation|sync`},
 	{"Data and disk", ``},
 }
 

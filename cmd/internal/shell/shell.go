@@ -36,12 +36,12 @@ func New() *cobra.Command {
 		Long: `Send a command of the Redis port, and print its reply. An error reply gives exit
 code 1. Put -- before a command that has an argument which begins with --.
 
-Without a command, a terminal gets a shell with history and completion, in which
-"help" describes the commands. Other input has one command on each line, with
-quotes as in redis-cli, and ends at the first error.
+Without a command, "do" opens a shell with history and completion, in which "help"
+describes the commands. If standard input is not a terminal, it reads one command from
+each line, with quotes as in redis-cli, and stops at the first error.
 
-A terminal gets numbered lists, and quotes around text that it could misread. A
-pipe gets each value as it is, on a line of its own.`,
+On a terminal, lists are numbered, and text with special characters is quoted. In a
+pipe, each value is printed unchanged, on a line of its own.`,
 		Args: cobra.ArbitraryArgs, DisableFlagParsing: true, // -1 and -inf are no flags here
 		ValidArgsFunction: func(_ *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
 			return nextWords(args, begun), cobra.ShellCompDirectiveNoFileComp

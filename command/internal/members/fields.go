@@ -248,6 +248,7 @@ func (f *Fields) Purge(limit int) (used int) {
 	if f.Len() == 0 { // Close removes all at once
 		return 0
 	}
+	f.gatherDead(min(limit, f.dead))
 	n, size := 0, 0
 	for ; n < min(limit, f.dead) && size < purgeBytes; n++ {
 		key := f.tree.At(f.firstTime() + n).Key[len(nameByTime)+timeBytes:]

@@ -18,6 +18,12 @@ tls:
   # An existing Secret with the keys tls.crt, tls.key and ca.crt. Clients must then use TLS.
   secretName: ""
 
+sentinel:
+  # Answer as Redis Sentinels on port 26379.
+  enabled: false
+  # The name under which their clients ask for the master.
+  name: mymaster
+
 etcd:
   # Serve etcd's API on port 2379.
   enabled: false
@@ -97,7 +103,7 @@ backup:
   continuous: false
   # Public keys of age. Without any, the bucket's backups are not encrypted.
   encryptTo: []
-  # How far back a restore from the bucket must reach, such as 30d. The default is the bucket's last value, at first 7d.
+  # How far back a restore from the bucket must reach, such as 30d. The default is the cluster's last value, at first 7d.
   keep: ""
   # An existing Secret with AWS's variables: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT_URL.
   secretName: ""
@@ -105,6 +111,13 @@ backup:
   serviceAccountName: ""
   # Ask the cloud's metadata service for credentials: the role of the machine, or EKS Pod Identity.
   instanceRole: false
+  # The id of this cluster, if a copy of it has backed up to the same prefix. In any other cluster it has no effect.
+  owner: ""
+  # Further flags of "raftcask backup": [--s3-sse=aws:kms]
+  extraArgs: []
+  # Further volumes of the backup and the restore, for the files that AWS_CA_BUNDLE or AWS_CONFIG_FILE name.
+  extraVolumes: []
+  extraVolumeMounts: []
 
   # Instead of a bucket: an existing PersistentVolumeClaim. With it, a CronJob keeps a backup there up to date.
   claimName: ""
@@ -125,3 +138,5 @@ restore:
   identitySecretName: ""
   # A revision or a time, as text. The default is the end of the backup.
   until: ""
+  # An until or a from that an earlier restore has used is refused, and so is a moment of an earlier cluster. To allow them, repeat the name here.
+  confirm: ""

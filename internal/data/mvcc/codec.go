@@ -14,7 +14,7 @@ const (
 	// MaxDepth limits how deep transactions nest.
 	MaxDepth = 128
 	// MaxOperations limits the operations and comparisons of a request, at all depths together.
-	MaxOperations = 1 << 14
+	MaxOperations = 1 << 15
 )
 
 // ErrMalformed is the error for bytes that are no request, result or record.

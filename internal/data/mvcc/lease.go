@@ -5,6 +5,8 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"slices"
+
+	"github.com/raftcask/raftcask/internal/sys/threshold"
 )
 
 const (
@@ -194,9 +196,15 @@ func (s *store) start(l *lease, left int64) {
 	s.saveLease(l)
 }
 
+// renewalGraceMillis is how much longer than its TTL a renewed lease lasts. etcd's library counts
+// the TTL from the answer, and looks at its deadline once a second. Without the grace, a holder that
+// is cut off would go on for up to a second beside the next one.
+const renewalGraceMillis = 1200
+
 func (s *store) renew(l *lease) {
-	if !s.records.Renew(idBytes(l.id), l.ttl*1000) {
-		l.deadline = s.records.StartTimer(idBytes(l.id), l.ttl*1000)
+	millis := l.ttl*1000 + renewalGraceMillis
+	if !s.records.Renew(idBytes(l.id), millis) {
+		l.deadline = s.records.StartTimer(idBytes(l.id), millis)
 		s.saveLease(l)
 	}
 }
@@ -308,7 +316,7 @@ func (s *store) walk(prefix []byte, values bool, visit func(rest, record []byte)
 		start := from
 		from = nil
 		records, err := s.records.Walk(prefix, start, func(name []byte, _ uint64, _ int) (take, stop bool) {
-			if len(names) == walkKeys {
+			if len(names) == threshold.Count(walkKeys) {
 				from = bytes.Clone(name)
 				return false, true
 			}

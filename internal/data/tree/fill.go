@@ -7,6 +7,7 @@ import (
 	"iter"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/sys/threshold"
 )
 
 // Fill puts items into an empty tree. If they have keys, they must come in ascending order. Fill
@@ -19,7 +20,7 @@ func (t *Tree) Fill(items iter.Seq[Item]) {
 	if len(records) == 0 {
 		return
 	}
-	if len(records) == 1 && len(records[0])-1 <= maxLeafBytes {
+	if len(records) == 1 && len(records[0])-1 <= threshold.Bytes(maxLeafBytes) {
 		t.root, _ = decodeNode(records[0]) // it was just encoded
 		return
 	}
@@ -32,7 +33,7 @@ func (t *Tree) Fill(items iter.Seq[Item]) {
 		t.store.Write(recordKey(keyspace.NodePrefix, t.id, t.last), record, keyspace.Node)
 	}
 	t.root = &node{level: 1, children: leaves}
-	for len(t.root.children) >= minSplitChildren && t.root.innerSize() > maxLeafBytes {
+	for len(t.root.children) >= minSplitChildren && t.root.innerSize() > threshold.Bytes(maxLeafBytes) {
 		t.root = &node{level: t.root.level + 1, children: group(t.root.level, t.root.children)}
 	}
 }
@@ -48,7 +49,7 @@ func (t *Tree) encodeLeaves(items iter.Seq[Item]) (leaves []child, records [][]b
 	}
 	for item := range items {
 		size := item.size()
-		if len(leaves) == 0 || len(record)-1+size > maxLeafBytes {
+		if len(leaves) == 0 || len(record)-1+size > threshold.Bytes(maxLeafBytes) {
 			finish()
 			leaves, record = append(leaves, child{}), append(record[:0], 0)
 			if len(leaves) > 1 {
@@ -68,7 +69,7 @@ func (t *Tree) encodeLeaves(items iter.Seq[Item]) (leaves []child, records [][]b
 func group(level uint8, children []child) (entries []child) {
 	for len(children) > 0 {
 		n := min(len(children), minSplitChildren-1)
-		for n < len(children) && (&node{children: children[:n+1]}).innerSize() <= maxInnerBytes {
+		for n < len(children) && (&node{children: children[:n+1]}).innerSize() <= threshold.Bytes(maxInnerBytes) {
 			n++
 		}
 		parent := &node{level: level, dirty: true, children: children[:n:n]}

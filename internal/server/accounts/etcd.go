@@ -11,6 +11,9 @@ import (
 // AnswerEtcd runs ETCD AUTH. Earlier versions cannot read users with roles.
 func (a *Accounts) AnswerEtcd(ctx context.Context, call command.Call) command.Reply {
 	if err := a.node.NeedLevel(wayback.For(ctx, "a change of etcd's users"), call.Spec.Level); err != nil {
+		if ctx.Err() != nil { // no leader has answered
+			return command.NoLeader()
+		}
 		return *command.LevelTooLow(call.Spec, err.Error())
 	}
 	args := make([]string, len(call.Args)-2)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/server/accounts"
 	"github.com/raftcask/raftcask/internal/server/admin/backups"
 	"github.com/raftcask/raftcask/internal/server/admin/info"
@@ -51,10 +52,16 @@ func (s *Commands) Server(ctx context.Context, call command.Call) command.Reply 
 	case "sentinel":
 		return s.Topology.Sentinel(ctx, call)
 	case "info":
+		if dispatch.AtSentinel(ctx) {
+			return s.Topology.SentinelInfo(call.Args, s.Info.Sections(ctx))
+		}
 		return s.Info.Info(ctx, call.Args)
 	case "memory":
 		return s.Info.Memory(ctx, call.Spec.Name)
 	case "role":
+		if dispatch.AtSentinel(ctx) {
+			return s.Topology.SentinelRole()
+		}
 		return s.Info.Role()
 	case "config":
 		return s.config(ctx, call.Args)

@@ -11,6 +11,7 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
+	"github.com/raftcask/raftcask/internal/data/refusal"
 )
 
 // TestCauseOfAnErrorSurvivesTheWayFromTheLeader also shows that a client's own text is no cause.
@@ -24,6 +25,7 @@ func TestCauseOfAnErrorSurvivesTheWayFromTheLeader(t *testing.T) {
 		{command.NotAppliedOutOfOrder(Reason(full)), command.CauseNoSpace},
 		{command.NotApplied(command.ErrUnordered.Error()), command.CauseUnordered},
 		{errorReply(fmt.Errorf("%w: %w", cluster.ErrNotApplied, raft.ErrEnqueueTimeout)), command.CauseSlow},
+		{errorReply(refusal.Slow.Wrap(fmt.Errorf("%w: in other words", cluster.ErrNotApplied))), command.CauseSlow},
 		{command.Redirect("there:1"), command.CauseRedirect},
 		{command.Err("ERR " + string(mvcc.ErrCompacted)), command.CauseEtcd},
 		{command.NoLeader(), command.CauseOther},

@@ -13,6 +13,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/sys/buffer"
 	"github.com/raftcask/raftcask/internal/sys/headroom"
+	"github.com/raftcask/raftcask/internal/sys/threshold"
 	"github.com/raftcask/raftcask/transport"
 )
 
@@ -28,7 +29,7 @@ type largeReplies struct {
 	parked map[uint64]*parkedAnswer // guarded by mu
 }
 
-// ReplyRoom implements command.Roomy.
+// ReplyRoom implements txenv.Replies.
 func (r *reader) ReplyRoom() int {
 	if r.large == nil {
 		return 0
@@ -56,17 +57,8 @@ func (l *largeReplies) memory() *headroom.Budget {
 	return l.budget
 }
 
-// roomy is the transaction of a long command, of which one runs at a time anyway.
-type roomy struct {
-	command.WholeTx
-	bytes int
-}
-
-// ReplyRoom implements command.Roomy.
-func (r roomy) ReplyRoom() int { return r.bytes }
-
-// Unwrap lets commands find the methods that command.WholeTx lacks.
-func (r roomy) Unwrap() command.Tx { return r.WholeTx }
+// ReplyRoom implements txenv.Replies for a long command, of which one runs at a time anyway.
+func (l *largeReplies) ReplyRoom() int { return l.bytes }
 
 // answerRoom returns how many bytes of replies an answer to another node may have.
 func (l *largeReplies) answerRoom(replies []command.Reply) int {
@@ -91,7 +83,7 @@ const (
 
 // park returns an answer, or if that is too long for one message, what stands for it.
 func (l *largeReplies) park(answer []byte) []byte {
-	if len(answer) <= MaxMessageBytes-roomForErrors/2 || l == nil || !l.inParts() {
+	if len(answer) <= threshold.Bytes(MaxMessageBytes-roomForErrors/2) || l == nil || !l.inParts() {
 		return answer
 	}
 	id := rand.Uint64()
@@ -118,11 +110,12 @@ func (l *largeReplies) servePart(req []byte) ([]byte, error) {
 		return nil, errNotParked
 	}
 	rest := p.bytes[from:]
-	if p.timer.Reset(parkTime); len(rest) <= partBytes {
+	most := 64 * threshold.Bytes(partBytes/64) // never tiny, because each part takes a round trip
+	if p.timer.Reset(parkTime); len(rest) <= most {
 		p.timer.Stop()
 		delete(l.parked, id)
 	}
-	return rest[:min(len(rest), partBytes)], nil
+	return rest[:min(len(rest), most)], nil
 }
 
 // call sends a request to a node, and returns its whole answer. The deadline of ctx is for running

@@ -27,7 +27,7 @@ func (f *forwarder) renew(t *message) (answer []byte, err error) {
 		}
 		t.departed = time.Now()
 		p.answerBy = t.departed.Add(left)
-		p.deadline, p.renewed = within(p.ctx, t.departed.Add(RequestBudget+f.remote.load.Slack())), true
+		p.deadline = within(p.ctx, t.departed.Add(RequestBudget+f.remote.load.Slack()))
 		ctx, cancel := context.WithDeadline(f.ctx, p.deadline)
 		answer, err = f.remote.ask(ctx, req, nil)
 		cancel()
@@ -47,20 +47,19 @@ type question struct {
 	answered chan struct{}
 }
 
-// awaitLong returns true when the leader's long command with an id may have ended, and false if ctx
-// ends first. An id of 0 stands for none.
-func (f *forwarder) awaitLong(ctx context.Context, id uint64, client wait.Client, call command.Call) bool {
+// awaitLong returns true when a hold at the leader may have ended, and false if ctx ends first.
+func (f *forwarder) awaitLong(ctx context.Context, hold wait.Hold, client wait.Client, call command.Call) bool {
 	who := newWaiter(client.Addr(), call)
 	f.mu.Lock()
-	if id == 0 || f.closed {
+	if hold.For == wait.Nothing || f.closed {
 		defer f.mu.Unlock()
 		return !f.closed && ctx.Err() == nil
 	}
-	q := f.questions[id]
+	q := f.questions[hold]
 	if q == nil {
 		q = &question{answered: make(chan struct{})}
-		f.questions[id] = q
-		f.running.Go(func() { f.askForEnd(id, q) })
+		f.questions[hold] = q
+		f.running.Go(func() { f.askForEnd(hold, q) })
 	}
 	q.clients++
 	remove := q.waiters.add(who)
@@ -80,19 +79,19 @@ func (f *forwarder) awaitLong(ctx context.Context, id uint64, client wait.Client
 }
 
 // askForEnd answers a question. After an error the clients find out for themselves.
-func (f *forwarder) askForEnd(id uint64, q *question) {
+func (f *forwarder) askForEnd(hold wait.Hold, q *question) {
 	defer close(q.answered)
 	for running := true; ; {
 		f.mu.Lock()
 		clients := q.clients
 		if !running || clients == 0 {
-			delete(f.questions, id)
+			delete(f.questions, hold)
 			f.mu.Unlock()
 			return
 		}
 		f.mu.Unlock()
 		ctx, cancel := context.WithTimeout(f.ctx, RequestBudget)
-		req := binary.AppendUvarint(binary.AppendUvarint([]byte{askAwait}, id), uint64(clients))
+		req := binary.AppendUvarint(binary.AppendUvarint([]byte{askAwait}, hold.Encode()), uint64(clients))
 		answer, err := f.remote.ask(ctx, appendWaiters(req, q.waiters.first()), nil)
 		cancel()
 		running = err == nil && answer[0] == statusRunning

@@ -40,6 +40,7 @@ func (e *Executor) ExecStale(ctx context.Context, calls []command.Call, maxAge t
 	tx := e.local.reader(e.local.group.ReadTx())
 	room := batchBytes
 	for i := 0; i < len(calls) && room > 0; i++ {
+		e.local.readAhead(ctx, tx, calls, i)
 		replies = append(replies, e.local.evaluate(tx, &calls[i]))
 		room -= replies[i].Size()
 	}

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/internal/sys/headroom"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -118,10 +117,10 @@ func (t *try) Renew() {
 	t.answerBy = t.answerBy.Add(spent)
 }
 
-// afterHold is called when the wait for the long command with an id has ended. A wait for room in
-// the memory counts against the budget, so afterHold reports whether time is left for the write.
-func (t *try) afterHold(id uint64) (goOn bool) {
-	if id != headroom.AwaitsRoom {
+// afterHold is called when a hold has ended. A wait for room in the memory counts against the
+// budget, so afterHold reports whether time is left for the write.
+func (t *try) afterHold(hold wait.Hold) (goOn bool) {
+	if hold.For != wait.Room {
 		t.Renew()
 		return true
 	}

@@ -49,6 +49,9 @@ func (o *Options) Complete(flags *pflag.FlagSet, getenv func(name string) string
 	if err := o.checkEtcd(); err != nil {
 		return err
 	}
+	if err := o.checkSentinel(); err != nil {
+		return err
+	}
 	if o.DataDir == "" {
 		return flagset.Usagef("--data: a directory is needed")
 	}

@@ -20,10 +20,10 @@ func (o *Options) registerEtcd(f *pflag.FlagSet) {
 	e.MaxRequestBytes, e.MaxTxnOps = etcd.DefaultMaxRequestBytes, etcd.DefaultMaxTxnOps
 	f.Var(flagset.OptionalHostPort(&e.Bind), "etcd-addr", "where clients of etcd's API connect, by gRPC or JSON (default: nowhere; docs/from-etcd.md)")
 	f.Var(flagset.Advertised(&e.Advertise), "etcd-advertise", "address of that port as clients reach it (default: --etcd-addr, or the host of the RESP port)")
-	f.Var(flagset.Duration(&e.ProgressInterval), "etcd-progress-interval", "how often a quiet watch of etcd's API learns the revision, if it has asked for that")
+	f.Var(flagset.Duration(&e.ProgressInterval), "etcd-progress-interval", "interval of progress notifications for idle watches of etcd's API that request them")
 	f.Var(flagset.WaitTime(&e.History), "etcd-history", "how long old revisions of etcd's keys stay; 0 or forever: until a client compacts them; should be the same on all nodes")
 	f.Var(flagset.Size(&e.MaxRequestBytes, 1, 32*mib), "etcd-max-request-bytes", "largest request of etcd's API; --max-value-bytes limits it too")
-	f.Var(flagset.Count(&e.MaxTxnOps, 1, mvcc.MaxOperations/4), "etcd-max-txn-ops", "most comparisons, and operations in a branch, of one of etcd's transactions")
+	f.Var(flagset.Count(&e.MaxTxnOps, 1, mvcc.MaxOperations/3), "etcd-max-txn-ops", "most comparisons, and operations in a branch, of one of etcd's transactions")
 }
 
 func (o *Options) checkEtcd() error {

@@ -167,3 +167,93 @@ func TestLargeMemoryIsSeldomMeasured(t *testing.T) {
 		}
 	})
 }
+
+// besideAnother returns the budget of a process that is short of its reserve of 256 MiB.
+func (p *process) besideAnother(free int64) *Budget {
+	p.spare = free - 256*mib
+	b := p.budget()
+	b.Free = func() int64 { return p.spare + 256*mib }
+	return b
+}
+
+func TestOrdinaryCommandsWorkBesideAnotherProgram(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := new(process)
+		b := p.besideAnother(200 * mib)
+		for range 100 {
+			c := begin(b)
+			if !c.Fits(2*mib) || !c.Take(16*mib) || !b.Absorb(2*mib) {
+				t.Fatal("refused with 200 MiB free")
+			}
+			c.End()
+		}
+		if p.collections != 1 || b.Refusals() != 0 {
+			t.Errorf("%d collections in vain, and %d refusals", p.collections, b.Refusals())
+		}
+		p.spare, p.garbage = p.spare-30*mib, 30*mib
+		if b.Absorb(mib); p.garbage > 0 {
+			t.Error("new garbage is not collected")
+		}
+	})
+}
+
+func TestCommandLeavesHalfOfTheFreeMemory(t *testing.T) {
+	for free, want := range map[int64]int64{200 * mib: 100 * mib, 40 * mib: leastFree} {
+		p := new(process)
+		b := p.besideAnother(free)
+		c := begin(b)
+		c.Pause = func() {}
+		for c.Take(2*mib) && b.Free() > 0 {
+			p.spare -= 2 * mib
+		}
+		c.End()
+		if left := b.Scarce(); left != want || b.Refusals() != 1 {
+			t.Errorf("%d of %d bytes are left, after %d refusals", left, free, b.Refusals())
+		}
+	}
+}
+
+func TestLargeReadsThatGrowSideBySideAreAllServed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var used atomic.Int64
+		b := NewBudget(func() int64 { return 150*mib - used.Load() }, nil)
+		read := func(c *Claim) {
+			size := 0
+			for ; size < 40*mib && c.Fits(size+mib); size += mib {
+				used.Add(mib)
+				time.Sleep(time.Millisecond)
+			}
+			used.Add(-int64(size))
+		}
+		var crowd sync.WaitGroup
+		for range 16 {
+			crowd.Go(func() {
+				c := &Claim{Pause: func() {}}
+				c.Begin(b)
+				defer c.End()
+				read(c)
+				if c.Retry() {
+					read(c)
+				}
+			})
+		}
+		crowd.Wait()
+		if b.Refusals() > 0 || b.claimed != 0 {
+			t.Errorf("%d reads are refused, and %d bytes stay claimed", b.Refusals(), b.claimed)
+		}
+	})
+}
+
+func TestOversizeReadBesideSmallOnesIsRefusedAtItsFirstTry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := (&process{spare: 60 * mib}).budget()
+		small, large := &Claim{Pause: func() {}}, &Claim{Pause: func() {}}
+		small.Begin(b)
+		small.Queue()
+		small.End()
+		large.Begin(b)
+		if large.Expects(100*mib) || large.Retry() {
+			t.Error("it is granted, or runs again")
+		}
+	})
+}

@@ -1,14 +1,9 @@
 package headroom
 
 import (
-	"math"
 	"sync/atomic"
 	"time"
 )
-
-// AwaitsRoom stands in place of the id of a long command, for a command that waits until garbage
-// has left the index.
-const AwaitsRoom uint64 = math.MaxUint64
 
 // Shortage tells those who can remove garbage that commands wait for it.
 type Shortage struct{ last atomic.Pointer[time.Time] }

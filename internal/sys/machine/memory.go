@@ -1,19 +1,24 @@
 package machine
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"os"
 	"path"
+	"runtime/metrics"
 	"slices"
 	"strings"
+
+	"github.com/raftcask/raftcask/internal/sys/native"
 )
 
-// The functions here read the files of Linux below root, which is "/" outside tests.
+// The functions here read the files of Linux below root, which is "/" outside tests. Other
+// systems tell only the size of the machine's memory.
 
 // TotalMemory returns the memory of the machine.
 func TotalMemory(root string) int64 {
-	return numberIn(path.Join(root, "proc/meminfo"), "MemTotal:") << 10 // in kB
+	return cmp.Or(numberIn(path.Join(root, "proc/meminfo"), "MemTotal:")<<10, native.TotalMemory()) // the file has kB
 }
 
 // MemoryLimit returns how much memory this process may use: all memory of the machine, or the limit
@@ -50,6 +55,13 @@ func SpareMemory(root string) int64 {
 	return lowest
 }
 
+// IdleHeapBytes returns the memory that Go can use again, and has not given back to the system.
+func IdleHeapBytes() int64 {
+	sample := []metrics.Sample{{Name: "/memory/classes/heap/free:bytes"}}
+	metrics.Read(sample)
+	return int64(sample[0].Value.Uint64())
+}
+
 // bound is one limit of the process's memory.
 type bound struct {
 	limit int64
@@ -79,6 +91,9 @@ func bounds(root string) []bound {
 	kib := func(file, label string) int64 { return numberIn(path.Join(root, file), label) << 10 }
 	all := []bound{
 		{TotalMemory(root), func() int64 {
+			if kib("proc/meminfo", "MemTotal:") == 0 { // macOS and Windows swap other programs out
+				return managedBytes()
+			}
 			return TotalMemory(root) - kib("proc/meminfo", "MemAvailable:") - kib("proc/meminfo", "SwapFree:")
 		}},
 		{numberIn(path.Join(root, "proc/self/limits"), "Max address space"), func() int64 { return kib("proc/self/status", "VmSize:") }},

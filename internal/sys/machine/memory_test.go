@@ -13,7 +13,6 @@ func TestFreeMemoryIsThatOfTheTightestLimit(t *testing.T) {
 		file, text string
 		wantKiB    int64
 	}{
-		{"none", "", 0},
 		{"proc/meminfo", "MemTotal: 900 kB\nMemFree: 1 kB\nMemAvailable: 700 kB\nSwapFree: 100 kB\n", 800},
 		{"proc/self/cgroup", "0::/a/b\n", 800},
 		{"sys/fs/cgroup/a/memory.max", "512000\n", 500},
@@ -37,5 +36,12 @@ func TestFreeMemoryIsThatOfTheTightestLimit(t *testing.T) {
 		if got := FreeMemory(root); got != step.wantKiB<<10 {
 			t.Errorf("with %s: %d bytes, want %d KiB", step.file, got, step.wantKiB)
 		}
+	}
+}
+
+func TestMemoryIsKnownWithoutProc(t *testing.T) {
+	root := t.TempDir()
+	if limit, free := MemoryLimit(root), FreeMemory(root); limit < 256<<20 || free >= limit || free < limit/2 {
+		t.Errorf("%d of %d bytes are free", free, limit)
 	}
 }

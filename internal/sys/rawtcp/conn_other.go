@@ -2,7 +2,36 @@
 
 package rawtcp
 
-import "net"
+import (
+	"net"
+	"syscall"
 
-// Wrap returns conn.
-func Wrap(conn net.Conn) net.Conn { return conn }
+	"github.com/raftcask/raftcask/internal/sys/native"
+)
+
+// conn is a TCP connection that tells its inlet when it reads.
+type conn struct {
+	*net.TCPConn
+	raw syscall.RawConn
+	in  struct{ inlet *Inlet }
+}
+
+func newConn(tcp *net.TCPConn, raw syscall.RawConn) *conn { return &conn{TCPConn: tcp, raw: raw} }
+
+// Read first waits for input without taking it. Otherwise the kernel would move the input into p
+// before this goroutine wakes, and Intake.Await would find it nowhere.
+func (c *conn) Read(p []byte) (int, error) {
+	if inlet := c.in.inlet; inlet != nil && len(p) > 0 {
+		waited := false
+		_ = c.raw.Read(func(uintptr) (done bool) { // the read below meets the same error
+			inlet.setReading(true)
+			if waited || native.Readable(inlet.fd)[0] {
+				return true
+			}
+			inlet.setReading(false)
+			waited = true
+			return false
+		})
+	}
+	return c.TCPConn.Read(p)
+}

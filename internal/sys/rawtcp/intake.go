@@ -16,7 +16,7 @@ import (
 //	inlet.Taken()       // it has been looked at
 //	intake.Await(limit) // so has all input that had reached the other connections
 //
-// Only Await makes a system call for that. It works on Linux; elsewhere it returns at once.
+// Only Await makes a system call for that.
 type Intake struct {
 	poller *poller  // nil if the system has none
 	inlets sync.Map // by descriptor
@@ -43,7 +43,17 @@ const (
 )
 
 // NewIntake returns an Intake. The caller must close it, after all other calls have returned.
-func NewIntake() *Intake { return &Intake{poller: newPoller(), changed: make(chan struct{}, 1)} }
+func NewIntake() *Intake {
+	in := &Intake{changed: make(chan struct{}, 1)}
+	in.poller = newPoller(&in.inlets)
+	return in
+}
+
+func (in *Intake) attach(c *conn, fd int32) *Inlet {
+	c.in.inlet = &Inlet{intake: in, fd: fd}
+	in.inlets.Store(fd, c.in.inlet)
+	return c.in.inlet
+}
 
 // Close releases the intake's descriptor.
 func (in *Intake) Close() {

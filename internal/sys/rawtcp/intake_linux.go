@@ -2,6 +2,7 @@ package rawtcp
 
 import (
 	"net"
+	"sync"
 	"sync/atomic"
 	"syscall"
 )
@@ -13,7 +14,7 @@ type poller struct {
 	reports atomic.Uint64 // how often events was filled
 }
 
-func newPoller() *poller {
+func newPoller(*sync.Map) *poller {
 	fd, err := syscall.EpollCreate1(syscall.EPOLL_CLOEXEC)
 	if err != nil {
 		return nil
@@ -34,9 +35,7 @@ func (in *Intake) Add(c net.Conn) (inlet *Inlet) {
 		const edges = 1 << 31 // EPOLLET, which package syscall has as a negative number
 		event := syscall.EpollEvent{Events: syscall.EPOLLIN | syscall.EPOLLOUT | edges, Fd: int32(fd)}
 		if syscall.EpollCtl(in.poller.fd, syscall.EPOLL_CTL_ADD, int(fd), &event) == nil {
-			inlet = &Inlet{intake: in, fd: event.Fd}
-			in.inlets.Store(inlet.fd, inlet)
-			wrapped.in.inlet = inlet
+			inlet = in.attach(wrapped, event.Fd)
 		}
 	})
 	return inlet

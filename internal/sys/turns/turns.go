@@ -30,8 +30,9 @@ const length = time.Millisecond
 // Turn is the use of a place by one goroutine. The goroutine must not keep the place while it waits
 // for anything.
 type Turn struct {
-	of    *Turns
-	since time.Time // when the place was taken; zero while there is none
+	of     *Turns
+	since  time.Time // when the place was taken; zero while there is none
+	paused bool
 }
 
 // Turn returns a Turn that has no place yet.
@@ -58,6 +59,7 @@ func (t *Turn) Take() {
 // End gives the place back. If other turns wait for a place, this place first stays empty for as
 // long as the turn has used it.
 func (t *Turn) End() {
+	t.paused = false
 	if t.since.IsZero() {
 		return
 	}
@@ -68,4 +70,23 @@ func (t *Turn) End() {
 		return
 	}
 	time.AfterFunc(used, func() { <-places })
+}
+
+// Held reports whether the turn has a place.
+func (t *Turn) Held() bool { return !t.since.IsZero() }
+
+// Pause gives the place back until Resume, if the turn has one.
+func (t *Turn) Pause() {
+	if t.Held() {
+		t.End()
+		t.paused = true
+	}
+}
+
+// Resume waits for a place, if Pause has given one back.
+func (t *Turn) Resume() {
+	if t.paused {
+		t.paused = false
+		t.Take()
+	}
 }

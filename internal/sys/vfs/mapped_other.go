@@ -10,8 +10,8 @@ func Unmap([]byte) error { return errors.ErrUnsupported }
 // AdviseRandom always fails, because no File is a Mapper here.
 func AdviseRandom([]byte) error { return errors.ErrUnsupported }
 
-// BlocksRead returns 0, because nobody needs it without maps.
-func BlocksRead() int64 { return 0 }
+// Cached returns 0, because no File is a Mapper here.
+func Cached(File, []byte, int64, uint32) (pages uint32) { return 0 }
 
 // PageBytes is a divisor of every system's page size.
 const PageBytes = 4 << 10

@@ -1,5 +1,7 @@
 package vfs
 
+import "math/rand/v2"
+
 // reserver is a File that can tell whether its bytes take up space on the disk.
 type reserver interface {
 	reserve(size int64) error
@@ -24,6 +26,14 @@ func Reserved(f File) (int64, error) {
 	return f.Size()
 }
 
+// WriteInPlace asks a copy-on-write file system to overwrite a file in place, which needs no free
+// space. The file must be empty. It gets no checksums and no compression from the file system.
+func WriteInPlace(f File) {
+	if w, ok := f.(interface{ writeInPlace() }); ok {
+		w.writeInPlace()
+	}
+}
+
 // Spacer is an FS that knows how much room it has left.
 type Spacer interface {
 	Free(dir string) (bytes int64, known bool)
@@ -35,4 +45,22 @@ func Free(fsys FS, dir string) (bytes int64, known bool) {
 		return s.Free(dir)
 	}
 	return 0, false
+}
+
+// fill writes random bytes between two offsets. A file system that compresses would store zeros in
+// no space.
+func (f *osFile) fill(from, to int64) error {
+	var seed [32]byte
+	for i := range seed {
+		seed[i] = byte(rand.Uint32()) // equal blocks in two files could be stored once
+	}
+	random, buf := rand.NewChaCha8(seed), make([]byte, min(1<<20, to-from))
+	for at := from; at < to; at += int64(len(buf)) {
+		b := buf[:min(int64(len(buf)), to-at)]
+		_, _ = random.Read(b) // never fails
+		if _, err := f.WriteAt(b, at); err != nil {
+			return err
+		}
+	}
+	return f.Sync() // NFS reports a full disk only now
 }

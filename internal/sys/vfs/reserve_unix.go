@@ -3,8 +3,6 @@
 package vfs
 
 import (
-	"math/rand/v2"
-
 	"golang.org/x/sys/unix"
 )
 
@@ -15,46 +13,46 @@ func (f *osFile) reserved() (int64, error) {
 	return min(stat.Size, stat.Blocks*blockBytes), err
 }
 
-// reserve looks at the result of Preallocate, because fallocate(2) may be missing, and on ZFS it
-// succeeds without taking any space.
 func (f *osFile) reserve(size int64) error {
 	before, err := f.reserved()
 	if err != nil {
 		return err
 	}
-	if err := f.Preallocate(size); err != nil {
+	// Preallocate would leave holes as they are, such as those in a copy of the file.
+	if err := f.Truncate(before); err != nil {
 		return err
 	}
-	if now, err := f.reserved(); err != nil || now >= size {
-		return err
-	}
-	if err := f.fill(before, size); err != nil {
+	if err := f.extend(before, size); err != nil {
 		_ = f.Truncate(before) // the first error is the one to report
 		return err
 	}
 	return nil
 }
 
-// fill writes random bytes between two offsets. A file system that compresses would store zeros in
-// no space.
-func (f *osFile) fill(from, to int64) error {
+// extentBytes is the step in which a reserve can shrink on any file system.
+const extentBytes = 64 << 10
+
+// extend takes space for the bytes between the end of the file and an offset. It looks at the
+// result of Preallocate, because fallocate(2) may be missing, and on ZFS it takes no space.
+func (f *osFile) extend(from, to int64) error {
 	// On a full disk the engine tries again for each write that it refuses, so fail early.
 	var disk unix.Statfs_t
 	err := f.control("fstatfs", func(fd uintptr) error { return unix.Fstatfs(int(fd), &disk) })
-	if err == nil && disk.Blocks > 0 && disk.Bfree*uint64(disk.Bsize) < uint64(to-from) {
+	if err == nil && disk.Blocks > 0 && int64(disk.Bfree)*int64(disk.Bsize) < to-from-int64(disk.Bsize) { //nolint:unconvert // the types differ between systems
 		return f.control("reserve", func(uintptr) error { return unix.ENOSPC })
 	}
-	var seed [32]byte
-	for i := range seed {
-		seed[i] = byte(rand.Uint32()) // equal blocks in two files could be stored once
+	step := to - from
+	if e, ok := File(f).(interface{ freesWholeExtents() bool }); ok && e.freesWholeExtents() {
+		step = extentBytes
 	}
-	random, buf := rand.NewChaCha8(seed), make([]byte, min(1<<20, to-from))
-	for at := from; at < to; at += int64(len(buf)) {
-		b := buf[:min(int64(len(buf)), to-at)]
-		_, _ = random.Read(b) // never fails
-		if _, err := f.WriteAt(b, at); err != nil {
+	for at := from; at < to; at += step {
+		if err := f.Preallocate(min(at+step, to)); err != nil {
 			return err
 		}
 	}
-	return f.Sync() // NFS reports a full disk only now
+	now, err := f.reserved()
+	if err != nil || now >= to {
+		return err
+	}
+	return f.fill(min(from, now), to)
 }

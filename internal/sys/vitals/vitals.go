@@ -18,11 +18,13 @@ type Vitals struct {
 
 	Disk         Use   `json:"disk_bytes"` // the file system of the data directory
 	SegmentBytes int64 `json:"segment_bytes"`
-	Memory       Use   `json:"memory_bytes"` // resident; the limit is the container's or the machine's
+	Memory       Use   `json:"memory_bytes"` // without cached files; the limit is the container's or the machine's
 	Files        Use   `json:"files"`
 	Clients      Use   `json:"clients"`
 	// ClientsWanted is --max-clients, if the node has lowered it for lack of file descriptors.
 	ClientsWanted int `json:"clients_wanted,omitempty"`
+	// ScarceMemory is the free memory, if that is so little that large commands take turns.
+	ScarceMemory int64 `json:"scarce_memory_bytes,omitempty"`
 
 	// Recent counts what has happened in the last five to ten minutes, or since the node started.
 	Recent Events `json:"recent"`
@@ -42,6 +44,8 @@ type Vitals struct {
 	TLS       bool `json:"tls,omitempty"`
 	// NoPassword reports that clients need neither a password nor a certificate.
 	NoPassword bool `json:"no_password,omitempty"`
+	// SentinelAddr is where clients reach the Sentinel port, if the node has one.
+	SentinelAddr string `json:"sentinel_addr,omitempty"`
 
 	Certificates []Certificate `json:"certificates,omitempty"`
 	// CertificateFlaws say what others would refuse in the certificates, apart from their dates.
@@ -85,8 +89,12 @@ type Events struct {
 	SlowSyncs       uint64  `json:"slow_syncs"`
 	SyncSeconds     float64 `json:"sync_seconds"` // of all syncs together
 	ElectionsWon    uint64  `json:"elections_won"`
+	MemoryRefusals  uint64  `json:"memory_refusals"`  // commands for which too little memory was free
 	RejectedClients uint64  `json:"rejected_clients"` // because of --max-clients
 	EvictedClients  uint64  `json:"evicted_clients"`  // because of --client-memory
+
+	DiskWaits       uint64  `json:"disk_waits"`        // reads of values that have waited for the disk
+	DiskWaitSeconds float64 `json:"disk_wait_seconds"` // of all these together
 }
 
 // windowStep is how long a Window counts at least. It counts at most twice as long.
@@ -107,8 +115,11 @@ func (w *Window) Recent(now time.Time, total Events) Events {
 		Syncs: grown(w.older.Syncs, total.Syncs), SlowSyncs: grown(w.older.SlowSyncs, total.SlowSyncs),
 		SyncSeconds:     grown(w.older.SyncSeconds, total.SyncSeconds),
 		ElectionsWon:    grown(w.older.ElectionsWon, total.ElectionsWon),
+		MemoryRefusals:  grown(w.older.MemoryRefusals, total.MemoryRefusals),
 		RejectedClients: grown(w.older.RejectedClients, total.RejectedClients),
 		EvictedClients:  grown(w.older.EvictedClients, total.EvictedClients),
+		DiskWaits:       grown(w.older.DiskWaits, total.DiskWaits),
+		DiskWaitSeconds: grown(w.older.DiskWaitSeconds, total.DiskWaitSeconds),
 	}
 }
 

@@ -173,6 +173,10 @@ func (r *request) route() *route {
 const (
 	defaultWait = 5 * time.Minute // as in Consul
 	maxWait     = 10 * time.Minute
+	// holderWait limits the hold of the consistent reads with which Consul's lock and semaphore watch
+	// their keys. Their default session can end 22.5 s after its node was cut off. Before that, the
+	// holder must have seen this read fail, and three more at intervals of up to 2 s.
+	holderWait = 12 * time.Second
 	// datacenter is Consul's default, which some clients send although nobody has configured it.
 	datacenter = "dc1"
 )
@@ -220,6 +224,9 @@ func (r *request) parseRead() (ok bool) {
 			return r.fail(http.StatusBadRequest, "Cannot specify ?stale with ?consistent, conflicting semantics.")
 		}
 		r.mode = dispatch.Mode{Stale: true, MaxAge: -1}
+	}
+	if r.query.Has("consistent") {
+		r.Client.OutageWait = holderWait
 	}
 	if r.query.Get("index") != "" {
 		if r.index, ok = r.number("index"); !ok {

@@ -36,12 +36,12 @@ func newAnswer(v *view, leftOut int, encode func() *web.Shared) *answer {
 type readKey struct {
 	path, separator                   string
 	keys, recurse, raw, pretty, stale bool
-	maxAge                            time.Duration
+	maxAge, outageWait                time.Duration
 }
 
 func (r *request) readKey() readKey {
 	has := r.query.Has
-	return readKey{r.R.URL.Path, r.query.Get("separator"), has("keys"), has("recurse"), has("raw"), has("pretty"), r.mode.Stale, r.maxAge}
+	return readKey{r.R.URL.Path, r.query.Get("separator"), has("keys"), has("recurse"), has("raw"), has("pretty"), r.mode.Stale, r.maxAge, r.Client.OutageWait}
 }
 
 // sharedRead is one read for all queries that have arrived before it begins. So it is linearizable

@@ -16,7 +16,7 @@ var raftChanges = []change{
 			}`},
 	}},
 	// A follower commits up to the end of its log, even entries that it has not compared with the
-	// leader's log (hashicorp/raft v1.8.0).
+	// leader's log (hashicorp/raft v1.7.3).
 	{"unproven-commit", "cluster/internal/saferaft TestEntriesOfADeposedLeaderAreNotCommitted", `wanted 5`, edits{
 		{"cluster/internal/saferaft/receive.go", `boundCommit(req)`, ``},
 	}},
@@ -26,7 +26,7 @@ var raftChanges = []change{
 		{"cluster/group_instance.go", `s.setStuck(reason)
 	<-s.shutDown`, `_ = reason`},
 	}},
-	// A deposed leader sends the next leader's entries in its own old term (hashicorp/raft v1.8.0).
+	// A deposed leader sends the next leader's entries in its own old term (hashicorp/raft v1.7.3).
 	{"deposed-leader-sends-entries", "cluster/internal/saferaft TestDeposedLeaderSendsNoEntries", `no longer leads`, edits{
 		{"cluster/internal/saferaft/resume.go", `if !t.logs.Leads(req.Term) {`, `if false {`},
 	}},
@@ -35,7 +35,7 @@ var raftChanges = []change{
 		{"cluster/internal/gossip/addresses.go", `m.PeerAddr != b.known[id].PeerAddr`, `id == ""`},
 	}},
 	// Raft takes requests after it was told to shut down, while a snapshot is being adopted
-	// (hashicorp/raft v1.8.0).
+	// (hashicorp/raft v1.7.3).
 	{"requests-during-shutdown", "cluster TestStopDuringASnapshotLosesNoWrite", `the write of 2 was acknowledged`, edits{
 		{"cluster/group_instance.go", `_ = s.transport.Close() // never fails
 	done := s.raft.Shutdown()`, `done := s.raft.Shutdown()
@@ -47,17 +47,17 @@ var raftChanges = []change{
 		{"cluster/leader.go", `s.transport.TimeoutNow(raft.ServerID(to), raft.ServerAddress(to), &raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{})`, `s.raft.LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(to)).Error()
 		_ = header`},
 	}},
-	// A node refuses a candidate whose promotion it has missed (hashicorp/raft v1.8.0).
+	// A node refuses a candidate whose promotion it has missed (hashicorp/raft v1.7.3).
 	{"votes-by-an-old-configuration", "cluster TestNodeThatMissedAPromotionVotesForTheNewVoter", `nobody leads`, edits{
 		{"cluster/group_replicas.go", `if s == nil {
 		return candidate`, `if s == nil || true {
 		return candidate`},
 	}},
-	// A candidate needs as many votes as before two voters were added (hashicorp/raft v1.8.0).
+	// A candidate needs as many votes as before two voters were added (hashicorp/raft v1.7.3).
 	{"votes-of-a-minority", "cluster TestNewVotersCountInAnElection", `two of five voters have elected a leader`, edits{
 		{"cluster/internal/saferaft/candidate.go", `news.LeaderID != "" &&`, `news.LeaderID == "nobody" &&`},
 	}},
-	// A snapshot brings new voters to a candidate, which does not count them (hashicorp/raft v1.8.0).
+	// A snapshot brings new voters to a candidate, which does not count them (hashicorp/raft v1.7.3).
 	{"voters-in-a-snapshot", "cluster TestNewVotersInASnapshotCountInAnElection", `two of five voters have elected a leader`, edits{
 		{"cluster/internal/saferaft/candidate.go", `news.LeaderID != "" &&`, `news.LeaderID == "nobody" &&`},
 	}},
@@ -86,7 +86,7 @@ var raftChanges = []change{
 	{"lease-over-two-changes", "cluster TestLeaseOutlastsNoTwoChanges", `a change began before`, edits{
 		{"cluster/group_instance.go", `changing: semaphore.NewWeighted(1)`, `changing: semaphore.NewWeighted(2)`},
 	}},
-	// A late order to take over makes a standby the leader (hashicorp/raft v1.8.0).
+	// A late order to take over makes a standby the leader (hashicorp/raft v1.7.3).
 	{"leader-without-a-vote", "cluster TestStandbyReadsNoOldValueAfterALateTransfer", `by its lease`, edits{
 		{"cluster/internal/saferaft/candidate.go", `news == raft.Candidate &&`, `false &&`},
 	}},
@@ -94,16 +94,16 @@ var raftChanges = []change{
 	{"two-transfers-at-once", "cluster TestTwoTransfersAtOnceTakeTurns", `successors were elected`, edits{
 		{"cluster/group_instance.go", `transferring: semaphore.NewWeighted(1)`, `transferring: semaphore.NewWeighted(2)`},
 	}},
-	// A node accepts a snapshot of a later term than its sender's (hashicorp/raft v1.8.0).
+	// A node accepts a snapshot of a later term than its sender's (hashicorp/raft v1.7.3).
 	{"snapshot-of-a-later-term", "cluster TestDeposedLeadersSnapshotMakesNoSecondLeader", `n1 leads in term \d+, and n2 in term \d+`, edits{
 		{"cluster/group_replicas.go", `if req.LastLogTerm > req.Term {`, `if false {`},
 	}},
 	// A node learns that it loses its vote before this is committed. Then it neither leads, nor
-	// votes for a node that lacks the change (hashicorp/raft v1.8.0).
+	// votes for a node that lacks the change (hashicorp/raft v1.7.3).
 	{"removal-is-known-too-early", "cluster TestLeaderThatDiesDuringARemovalIsReplaced", `nobody leads`, edits{
 		{"cluster/internal/saferaft/removal.go", `for change != 0 {`, `for change > 1<<62 {`},
 	}},
-	// A candidate remembers a dead leader, and therefore refuses its vote (hashicorp/raft v1.8.0).
+	// A candidate remembers a dead leader, and therefore refuses its vote (hashicorp/raft v1.7.3).
 	{"dead-leader-is-remembered", "cluster TestCandidateForgetsItsDeadLeader", `nobody leads`, edits{
 		{"cluster/internal/saferaft/candidate.go", `news.LeaderID != "" &&`, `news.LeaderID == "nobody" &&`},
 	}},

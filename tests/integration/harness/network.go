@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -25,6 +26,9 @@ func StartOnNetwork(t testing.TB, n int, flags ...string) (*Cluster, *netfault.N
 // NewOnNetwork is StartOnNetwork without the start of the nodes.
 func NewOnNetwork(t testing.TB, n int, flags ...string) (*Cluster, *netfault.Network) {
 	t.Helper()
+	if runtime.GOOS != "linux" {
+		t.Skip("needs /proc, to tell which node has opened a connection")
+	}
 	c := newNodes(t, n)
 	network := netfault.New(func(conn net.Conn) (string, error) { return callerOf(c, conn) })
 	t.Cleanup(network.Close)

@@ -119,6 +119,8 @@ BUCKET=s3://backups/prod
 AWS_ACCESS_KEY_ID=%[1]s
 AWS_SECRET_ACCESS_KEY=%[2]s
 AWS_REGION=us-east-1
+HTTP_PROXY=http://127.0.0.1:9000
+HTTPS_PROXY=http://127.0.0.1:9000
 AWS_ENDPOINT_URL=http://127.0.0.1:9000
 RAFTCASK_ADDR=10.0.0.1,10.0.0.2,10.0.0.4
 BACKUP_FLAGS=--encrypt-to $(age-keygen -y key.txt)
@@ -128,9 +130,16 @@ sed -i 's/^#RESTORE_FLAGS/RESTORE_FLAGS/' /etc/raftcask/backup.env`, rig.S3Acces
 	first.must("systemctl start raftcask-backup")
 	first.must(block(t, "install.md", "raftcask-backup-follow"))
 	first.await("journalctl -u raftcask-backup-follow | grep 'following node'")
-	first.must("raftcask set state 'in the bucket'; systemctl stop raftcask-backup-follow; raftcask set state spoiled")
+	first.must("date +@%s.%N > before; raftcask set state 'in the bucket'; systemctl stop raftcask-backup-follow; raftcask set state spoiled")
 	each(nodes, block(t, "install.md", "mktemp"))
-	first.must(block(t, "install.md", "raftcask-restore"))
+	// No moment outlasts its restore, wherever it was written.
+	const emptied = "; rm -r /var/lib/raftcask/*"
+	first.must(`install -m 600 key.txt /etc/raftcask/backup-key.txt; echo "THIS_RESTORE=--until $(cat before)" > /run/raftcask-restore.env
+systemctl start raftcask-restore; test ! -e /run/raftcask-restore.env` + emptied)
+	first.must(`sed -i "/^RESTORE_FLAGS/s/$/ --until $(cat before)/" /etc/raftcask/backup.env; systemctl start raftcask-restore` + emptied)
+	first.must(`if systemctl start raftcask-restore; then exit 1; fi; sed -i '/^RESTORE_FLAGS/s/ --until.*//' /etc/raftcask/backup.env`)
+	first.await("journalctl -u raftcask-restore | grep 'an earlier restore has used this --until'")
+	first.must(block(t, "install.md", "systemctl start raftcask-restore"))
 	each(nodes, "systemctl start raftcask")
 	serve(nodes, "in the bucket")
 }

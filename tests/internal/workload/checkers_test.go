@@ -147,9 +147,20 @@ func TestDivergedReplicasAreSeen(t *testing.T) {
 		{"not at one entry", map[string]replicaDigest{"n1": d(7, "a"), "n2": d(8, "b")}, false, true},
 		{"diverged", map[string]replicaDigest{"n1": d(7, "a"), "n2": d(7, "b"), "n3": d(7, "a")}, true, false},
 	} {
-		comparable, err := compareDigests(test.digests)
+		comparable, err := digestsSeen{}.add(test.digests)
 		if comparable != test.comparable || (err == nil) != test.same {
 			t.Errorf("%s: %t, %v", test.name, comparable, err)
+		}
+	}
+}
+
+func TestReplicaThatIsAlwaysBehindIsCompared(t *testing.T) {
+	for sum, same := range map[string]bool{"a": true, "wrong": false} {
+		seen := digestsSeen{}
+		early, _ := seen.add(map[string]replicaDigest{"near": {AppliedIndex: 7, Sum: "a"}, "far": {AppliedIndex: 6}})
+		compared, err := seen.add(map[string]replicaDigest{"near": {AppliedIndex: 8}, "far": {AppliedIndex: 7, Sum: sum}})
+		if early || !compared || (err == nil) != same {
+			t.Errorf("with the sum %q: %t, and then %t, %v", sum, early, compared, err)
 		}
 	}
 }

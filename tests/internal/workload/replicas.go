@@ -3,7 +3,9 @@ package workload
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"regexp"
+	"slices"
 	"strconv"
 	"time"
 
@@ -29,31 +31,39 @@ func (f *Traffic) digestOf(addr string) (d replicaDigest, err error) {
 	return d, err
 }
 
-// compareDigests reports whether all replicas have applied the same entry, and if so, how their
-// contents differ.
-func compareDigests(byNode map[string]replicaDigest) (atOneEntry bool, err error) {
-	var first replicaDigest
-	for _, d := range byNode {
-		first = d
-	}
-	for _, d := range byNode {
-		if d.AppliedIndex != first.AppliedIndex {
-			return false, nil
+// digestsSeen has the digests that the nodes have shown, by entry and by node.
+type digestsSeen map[uint64]map[string]replicaDigest
+
+// add takes a digest of each node. It reports whether there is an entry that all nodes have shown,
+// now or earlier, and if so, how their contents differ there.
+func (seen digestsSeen) add(byNode map[string]replicaDigest) (atOneEntry bool, err error) {
+	for _, node := range slices.Sorted(maps.Keys(byNode)) {
+		d := byNode[node]
+		if seen[d.AppliedIndex] == nil {
+			seen[d.AppliedIndex] = map[string]replicaDigest{}
 		}
-	}
-	for _, d := range byNode {
-		if d != first {
-			return true, fmt.Errorf("the replicas have diverged at entry %d: %+v", d.AppliedIndex, byNode)
+		shown := seen[d.AppliedIndex]
+		shown[node] = d
+		if len(shown) < len(byNode) {
+			continue
 		}
+		for _, other := range shown {
+			if other != d {
+				return true, fmt.Errorf("the replicas have diverged at entry %d: %+v", d.AppliedIndex, shown)
+			}
+		}
+		return true, nil
 	}
-	return true, nil
+	return false, nil
 }
 
-// compareReplicas waits until all nodes have applied the same entry, and compares what they hold.
-// The caller must have stopped the traffic.
+// compareReplicas waits until all nodes have shown the same entry, and compares what they held
+// there. The caller must have stopped the traffic. The log still grows while any lease exists, so a
+// distant node may never be at the leader's entry at the same moment.
 func (f *Traffic) compareReplicas() error {
 	f.t.Helper()
 	var verdict error
+	seen := digestsSeen{}
 	harness.Eventually(f.t, 2*time.Minute, "all nodes at one applied entry", func() error {
 		byNode := make(map[string]replicaDigest)
 		for _, addr := range f.addrs {
@@ -63,7 +73,7 @@ func (f *Traffic) compareReplicas() error {
 			}
 			byNode[addr] = d
 		}
-		same, err := compareDigests(byNode)
+		same, err := seen.add(byNode)
 		if !same {
 			return fmt.Errorf("%+v", byNode)
 		}

@@ -3,6 +3,7 @@ package kubelets
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -161,7 +162,8 @@ func testUpgradeFrom07(t *testing.T) {
 	})
 }
 
-// testBucket loses a whole namespace, and restores it into another one from a continuous backup.
+// testBucket restores twice from a continuous backup. It then loses the whole namespace, and
+// restores it into another one.
 func testBucket(t *testing.T) {
 	t.Parallel()
 	const s3, values = "10.0.0.254:9000", "--set backup.bucket=s3://backups/prod,backup.secretName=bucket,backup.encryptTo={%s},backup.continuous=%t"
@@ -170,7 +172,7 @@ func testBucket(t *testing.T) {
 	server, err := rig.StartS3(t.Context(), s3, dir+"/s3")
 	must(t, err)
 	defer func() { _ = server.Kill() }() // it may have ended
-	env := strings.Join(rig.S3Env("http://"+s3, "/")[2:], "\n")
+	env := strings.Join(slices.DeleteFunc(rig.S3Env("http://"+s3, "/"), func(v string) bool { return !strings.HasPrefix(v, "AWS_") }), "\n")
 	must(t, os.WriteFile(dir+"/env", []byte(env), 0o600))
 	key := sh(t, "age-keygen -o %s/key.txt; age-keygen -y %[1]s/key.txt", dir)
 	newWithKeys := func(namespace string) *release {
@@ -186,16 +188,34 @@ func testBucket(t *testing.T) {
 		first.connect(t, nil)
 		awaitOutput(t, first.kubectl("logs deployment/raftcask-backup"), "backed up")
 	})
-	first.step(t, "a restore in place, after which the backup goes on", planned, func(t *testing.T) {
-		first.stop()
-		sh(t, "%s", first.upgrade("--set restore.name=first,restore.identitySecretName=key"))
+	restoreInPlace := func(t *testing.T, values, state string) {
+		sh(t, "%s", first.upgrade(values))
 		cluster := first.awaitVoters(t, 3).ClusterID
+		awaitOutput(t, first.raftcask(0, "get state"), state)
 		first.connect(t, first.keys())
 		awaitOutput(t, first.kubectl("logs deployment/raftcask-backup"), "backed up cluster "+cluster)
+	}
+	// A backup that is told to end first stores all writes. The upgrade makes its Deployment again.
+	endBackup := first.kubectl("delete deployment raftcask-backup --cascade=foreground")
+	first.step(t, "a restore of a moment in place, after which the backup goes on", planned, func(t *testing.T) {
+		first.stop()
+		sh(t, "%s", first.raftcask(0, "set state march"))
+		until := time.Now().UTC().Format(time.RFC3339Nano) // all machines have this clock
+		sh(t, "%s", first.raftcask(0, "set state spoiled"))
+		restoreInPlace(t, "--set restore.name=first,restore.identitySecretName=key --set-string restore.until="+until, "march")
+	})
+	first.step(t, "the moment of the first restore is refused for a second one", planned, func(t *testing.T) {
+		sh(t, "%s", first.raftcask(0, "set state december"))
+		wantRefusal(t, first.upgrade("--set restore.name=second"), "may be left over")
+	})
+	first.step(t, "a second restore has every write since the first", planned, func(t *testing.T) {
+		first.stop()
+		sh(t, "%s; %s", endBackup, first.raftcask(0, "set state spoiled"))
+		restoreInPlace(t, "--set-string restore.name=second,restore.until=,restore.from=,restore.identitySecretName=key", "december")
 	})
 	second.step(t, "a restore into another namespace has every write", planned, func(t *testing.T) {
 		first.stop()
-		sh(t, "%s; %s", first.kubectl("delete deployment raftcask-backup --cascade=foreground"), first.helm("uninstall", ""))
+		sh(t, "%s; %s", endBackup, first.helm("uninstall", ""))
 		second.install(t, chart, "new", fmt.Sprintf(values, key, false)+" --set restore.name=first,restore.identitySecretName=key")
 		second.awaitVoters(t, 3)
 		second.connect(t, first.keys())

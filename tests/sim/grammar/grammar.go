@@ -65,6 +65,13 @@ func Groups() (groups []string) {
 	return groups
 }
 
+// SomeGroups returns one or two of Groups. A group with more commands comes more often.
+func SomeGroups(rng *rand.Rand) []string {
+	byCommands := oneOf(rng, slices.DeleteFunc(rows(), takesAnyKey)...).Group
+	even := oneOf(rng, Groups()...)
+	return slices.Compact(oneOf(rng, []string{byCommands}, []string{even}, []string{byCommands, even}))
+}
+
 // Options says which commands a Source makes.
 type Options struct {
 	Prefix    string   // of all keys and patterns
@@ -81,10 +88,15 @@ type Source struct {
 	Options
 	rng                     *rand.Rand
 	typed, generic, flushes []*command.Spec
+	// favorites come far more often than the others, so that they meet their own effects. They are
+	// the commands that fill the keys, and two random ones.
+	favorites []*command.Spec
 
 	times  int // how many times to live were drawn
 	newest int // the highest id in any stream
 }
+
+var adders = []string{"rpush", "hset", "sadd", "zadd", "geoadd", "pfadd", "xadd", "setbit", "set"}
 
 // New returns a Source.
 func New(rng *rand.Rand, o Options) *Source {
@@ -99,6 +111,14 @@ func New(rng *rand.Rand, o Options) *Source {
 			s.typed = append(s.typed, spec)
 		}
 	}
+	if len(s.typed) > 0 {
+		s.favorites = []*command.Spec{oneOf(rng, s.typed...), oneOf(rng, s.typed...)}
+	}
+	for _, spec := range s.typed {
+		if slices.Contains(adders, spec.Name) {
+			s.favorites = append(s.favorites, spec, spec)
+		}
+	}
 	return s
 }
 
@@ -109,8 +129,26 @@ func (s *Source) Next() []string {
 		return []string{"DEL", s.Key()}
 	case n < 5:
 		return s.draw(oneOf(s.rng, s.generic...))
+	case n < 11:
+		return s.draw(oneOf(s.rng, s.favorites...))
 	}
 	return s.draw(oneOf(s.rng, s.typed...))
+}
+
+// Stir returns commands that add to a key or overwrite its members, with random options. After a
+// Refill they meet the full size, which other commands soon cut down.
+func (s *Source) Stir(key string) (commands [][]string) {
+	for _, spec := range s.typed {
+		if !slices.Contains(adders, spec.Name) || !strings.HasPrefix(key, s.Prefix+spec.Group) {
+			continue
+		}
+		for range s.rng.IntN(8) {
+			args := s.draw(spec)
+			args[1] = key
+			commands = append(commands, args)
+		}
+	}
+	return commands
 }
 
 // Flush returns a command that deletes the keys of a database, or of all.
@@ -249,6 +287,9 @@ func (s *Source) newDraft(spec *command.Spec) *draft {
 	d := &draft{
 		Source: s, name: spec.Name, group: spec.Group, repeats: oneOf(s.rng, 0, 0, 1, 2),
 		args: strings.Split(strings.ToUpper(spec.Name), "|"), onStream: spec.Group == "stream",
+	}
+	if slices.Contains(adders, spec.Name) && s.rng.IntN(2) == 0 { // its members then share nodes of a tree
+		d.repeats = s.rng.IntN(min(s.Size, 100))
 	}
 	switch {
 	case takesAnyKey(spec):

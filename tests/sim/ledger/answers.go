@@ -127,7 +127,7 @@ func (a *audit) checkResponse(c *call) {
 		a.object("%v instead of %q", c, e.refusals[0])
 	case !proto.Equal(withoutHeader(e.response), withoutHeader(Response(c.response))):
 		a.object("%v instead of {%v}", c, e.response)
-	case writes && !sameEvents(events, e.events):
+	case writes && !a.sameChanges(events, e.events):
 		a.object("%v, but the events of that revision are %v", c, events)
 	case len(e.past) > 0 && slices.Min(e.past) < c.compacted:
 		a.object("%v after a compaction at revision %d", c, c.compacted)
@@ -222,7 +222,7 @@ func (a *audit) fits(c *call, s step) bool {
 		return false
 	}
 	e := a.evaluate(Request(c.request), s.revision-1)
-	return len(e.refusals) == 0 && sameEvents(e.events, s.events)
+	return len(e.refusals) == 0 && a.sameChanges(e.events, s.events)
 }
 
 // before reports whether a is a time, and comes before b.

@@ -24,6 +24,7 @@
 package ledger
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"sort"
@@ -41,6 +42,9 @@ type Ledger struct {
 	OthersCompact func() bool
 	// LeaseSlack is how much too early a lease may end.
 	LeaseSlack time.Duration
+	// LargeDeletions says that a deletion of a few keys may count as a large one, whose events come
+	// in any order. All watches must still get the same order.
+	LargeDeletions bool
 
 	mu      sync.Mutex
 	steps   []step
@@ -195,6 +199,16 @@ func (l *Ledger) Check() (answers, events Verdict) {
 		w.check(&events)
 	}
 	return answers, events
+}
+
+// sameChanges compares the events of one revision with those of the model.
+func (l *Ledger) sameChanges(a, b []*mvccpb.Event) bool {
+	deletes := slices.ContainsFunc(a, func(e *mvccpb.Event) bool { return e.Type == mvccpb.Event_DELETE })
+	if l.LargeDeletions && deletes {
+		byKey := func(a, b *mvccpb.Event) int { return bytes.Compare(a.Kv.Key, b.Kv.Key) }
+		a, b = slices.SortedStableFunc(slices.Values(a), byKey), slices.SortedStableFunc(slices.Values(b), byKey)
+	}
+	return sameEvents(a, b)
 }
 
 func sameEvents(a, b []*mvccpb.Event) bool {

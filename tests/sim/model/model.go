@@ -186,6 +186,11 @@ func (m *Model) try(db int, args []string) (reply any) {
 
 // run returns the reply to a command. A command that gets an error has no effect.
 func (m *Model) run(db int, args []string) any {
+	if args[0] == "FLUSHDB" { // the map cannot flush more keys than a low threshold allows
+		for _, key := range leaves(m.run(db, []string{"KEYS", "*"})) {
+			m.run(db, []string{"DEL", key})
+		}
+	}
 	call := command.Call{Spec: grammar.Row(args), Args: grammar.Bytes(args), DB: db}
 	reply := m.runAt(plainLevel, call)
 	if reply.IsErr() && strings.Contains(reply.Text(), "feature level") {

@@ -12,8 +12,6 @@ import (
 	"errors"
 	"strings"
 	"time"
-
-	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // Cause is what an error reply blames.
@@ -24,7 +22,6 @@ const (
 	None       Cause = iota
 	NoLeader         // no leader has taken the command in time
 	OutOfOrder       // the same, but later commands of the pipeline have gone on
-	Unreached        // there is a leader, but the command has not got through to it
 	InDoubt          // the outcome is unknown
 	ReplyLost        // the command was applied
 	FullMemory
@@ -45,6 +42,7 @@ var causes = []struct {
 	{"NORECEIPT ", NoReceipt},
 	{"the disks are full", FullDisks},
 	{"no space left", FullDisks},
+	{"disk quota exceeded", FullDisks},
 	{"data is damaged", Damage},
 	{"bitcask: corrupt", Damage},
 	{"input/output error", Damage},
@@ -53,7 +51,6 @@ var causes = []struct {
 	{"the reply to this read was lost", OutOfOrder},
 	{"still sorting its keys", OutOfOrder}, // a transaction or a script is not held for that
 	{"needs feature level", LowLevel},
-	{") could not be reached", Unreached},
 	{"TRYAGAIN not applied: ", NoLeader},
 	{"CLUSTERDOWN not applied: ", NoLeader},
 }
@@ -77,7 +74,6 @@ type Case struct {
 	AddsNothing bool // it adds nothing to the index
 	Tolerated   bool // Redis takes it at its limit on memory
 	OnlyReads   bool // so does its whole pipeline
-	NeedsLog    bool // its pipeline has a transaction, which takes an entry even if it only reads
 	OnlyDeletes bool // and nothing before it in its pipeline was refused
 }
 
@@ -104,9 +100,6 @@ const early = 500 * time.Millisecond
 // Judge returns why the refusal is wrong, or nil.
 func (c Case) Judge(was Conditions) error {
 	switch c.Cause {
-	case Unreached:
-		was.LeaderWait = min(was.LeaderWait, wait.Election)
-		fallthrough
 	case NoLeader:
 		if c.Held && c.Took < was.LeaderWait-early && !was.Leaving && !was.FullDisk && !was.Damage {
 			return errors.New("--leader-wait was not over")
@@ -144,9 +137,9 @@ func (c Case) judgeDisks(was Conditions) error {
 	switch {
 	case !was.FullDisk:
 		return errors.New("all disks had room")
-	case c.OnlyReads && !c.NeedsLog:
+	case c.OnlyReads:
 		return errors.New("reads need no room")
-	case (c.OnlyDeletes || c.OnlyReads) && !was.ReserveUsedUp:
+	case c.OnlyDeletes && !was.ReserveUsedUp:
 		return errors.New("the reserve for deletions was not used up")
 	}
 	return nil

@@ -31,24 +31,20 @@ func TestRefusalNeedsItsCause(t *testing.T) {
 		Conditions
 		right bool
 	}{
-		"no leader in an outage":        {Case{Cause: NoLeader, Held: true, Took: 3 * time.Second}, outage, true},
-		"no leader, too early":          {Case{Cause: NoLeader, Held: true, Took: time.Second}, outage, false},
-		"a leader out of reach":         {Case{Cause: Unreached, Held: true, Took: time.Second}, outage, true},
-		"out of reach, at once":         {Case{Cause: Unreached, Held: true}, outage, false},
-		"no leader, for the SDK":        {Case{Cause: NoLeader, Took: time.Second}, outage, true},
-		"no leader without trouble":     {Case{Cause: NoLeader, Took: time.Minute}, Conditions{}, false},
-		"OOM in an outage":              {Case{Cause: FullMemory}, outage, false},
-		"OOM for growth":                {Case{Cause: FullMemory}, Conditions{FullMemory: true}, true},
-		"OOM for an overwrite":          {Case{Cause: FullMemory, AddsNothing: true}, Conditions{FullMemory: true, FarBeyondMemory: true}, false},
-		"OOM for EXPIRE at the limit":   {Case{Cause: FullMemory, Tolerated: true}, Conditions{FullMemory: true}, false},
-		"OOM for EXPIRE far beyond it":  {Case{Cause: FullMemory, Tolerated: true}, Conditions{FullMemory: true, FarBeyondMemory: true}, true},
-		"full disks for a write":        {Case{Cause: FullDisks}, Conditions{FullDisk: true}, true},
-		"a reading EXEC with a reserve": {Case{Cause: FullDisks, OnlyReads: true, NeedsLog: true}, Conditions{FullDisk: true}, false},
-		"a reading EXEC without one":    {Case{Cause: FullDisks, OnlyReads: true, NeedsLog: true}, Conditions{FullDisk: true, ReserveUsedUp: true}, true},
-		"full disks for a read":         {Case{Cause: FullDisks, OnlyReads: true}, Conditions{FullDisk: true, ReserveUsedUp: true}, false},
-		"full disks with a reserve":     {Case{Cause: FullDisks, OnlyDeletes: true}, Conditions{FullDisk: true}, false},
-		"damage on sound disks":         {Case{Cause: Damage}, outage, false},
-		"no cause":                      {Case{}, outage, false},
+		"no leader in an outage":       {Case{Cause: NoLeader, Held: true, Took: 3 * time.Second}, outage, true},
+		"no leader, too early":         {Case{Cause: NoLeader, Held: true, Took: time.Second}, outage, false},
+		"no leader, for the SDK":       {Case{Cause: NoLeader, Took: time.Second}, outage, true},
+		"no leader without trouble":    {Case{Cause: NoLeader, Took: time.Minute}, Conditions{}, false},
+		"OOM in an outage":             {Case{Cause: FullMemory}, outage, false},
+		"OOM for growth":               {Case{Cause: FullMemory}, Conditions{FullMemory: true}, true},
+		"OOM for an overwrite":         {Case{Cause: FullMemory, AddsNothing: true}, Conditions{FullMemory: true, FarBeyondMemory: true}, false},
+		"OOM for EXPIRE at the limit":  {Case{Cause: FullMemory, Tolerated: true}, Conditions{FullMemory: true}, false},
+		"OOM for EXPIRE far beyond it": {Case{Cause: FullMemory, Tolerated: true}, Conditions{FullMemory: true, FarBeyondMemory: true}, true},
+		"full disks for a write":       {Case{Cause: FullDisks}, Conditions{FullDisk: true}, true},
+		"full disks for a read":        {Case{Cause: FullDisks, OnlyReads: true}, Conditions{FullDisk: true, ReserveUsedUp: true}, false},
+		"full disks with a reserve":    {Case{Cause: FullDisks, OnlyDeletes: true}, Conditions{FullDisk: true}, false},
+		"damage on sound disks":        {Case{Cause: Damage}, outage, false},
+		"no cause":                     {Case{}, outage, false},
 	} {
 		if err := c.Judge(c.Conditions); (err == nil) != c.right {
 			t.Errorf("%s: %v", name, err)

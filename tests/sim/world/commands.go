@@ -72,14 +72,16 @@ func (c *commander) renew() {
 		c.carry(c.databases[0], []*model.Step{{Commands: [][]string{{"DELPREFIX", c.source.Prefix}}}}, time.Second)
 	}
 	c.generation++
-	groups := grammar.Groups()
-	rand.Shuffle(len(groups), func(i, j int) { groups[i], groups[j] = groups[j], groups[i] })
+	rng := rand.New(rand.NewPCG(rand.Uint64(), 0))
 	o := grammar.Options{
-		Prefix: fmt.Sprintf("%s.%d/", c.id, c.generation), Databases: c.databases, Groups: groups[:1+rand.IntN(2)],
+		Prefix: fmt.Sprintf("%s.%d/", c.id, c.generation), Databases: c.databases, Groups: grammar.SomeGroups(rng),
 		Size: []int{4, 4, 4, 150, 150, boardMembers * 3 / 2}[rand.IntN(6)],
 		Dump: func(key string) string { return c.model.Dump(c.databases[0], key) },
 	}
-	c.source, c.stepsLeft = grammar.New(rand.New(rand.NewPCG(rand.Uint64(), 0)), o), 100+rand.IntN(200)
+	if c.plan.shrunk {
+		o.Size = pick(4, 20, 60, 60, 150, 400)
+	}
+	c.source, c.stepsLeft = grammar.New(rng, o), 100+rand.IntN(200)
 	c.model.Reset(o.Prefix)
 	c.filled = false
 }
@@ -94,8 +96,15 @@ func (c *commander) draw() (steps []*model.Step) {
 		steps = append(steps, &model.Step{Commands: commands, Atomic: atomic})
 	}
 	if !c.filled || oneIn(6+c.source.Size/200) {
-		for _, args := range c.source.Refill() {
+		refill := c.source.Refill()
+		for _, args := range refill {
 			add(false, args)
+		}
+		if key := refill[0][1]; c.plan.shrunk {
+			for _, args := range c.source.Stir(key) {
+				add(false, args)
+			}
+			add(true, model.Audit(key)...)
 		}
 		c.filled = true
 	}
@@ -242,9 +251,11 @@ func (c *commander) explain(steps []*model.Step, inDoubt int, flushes int32) (fo
 
 func (c *commander) judgeRefusals(steps []*model.Step, sent delivery) {
 	onlyReads, first := !slices.ContainsFunc(steps, (*model.Step).Writes), true
-	needsLog := slices.ContainsFunc(steps, func(s *model.Step) bool { return s.Atomic })
 	for i, s := range steps {
-		text, r := sent.errors[i], refusal.Case{Held: !c.quick, OnlyReads: onlyReads, NeedsLog: needsLog, AddsNothing: s.AddsNothing}
+		text, r := sent.errors[i], refusal.Case{Held: !c.quick, OnlyReads: onlyReads, AddsNothing: s.AddsNothing}
+		if c.plan.shrunk { // the model cannot tell which small values are one record
+			r.AddsNothing = false
+		}
 		if s.GaveUp && c.objects(rightRefusals, !c.mayGiveUp(sent.began), false) {
 			c.object(rightRefusals, "%v has got nil without any trouble, although there was something to take", s)
 		}

@@ -39,6 +39,7 @@ type keyUsers struct {
 
 func useEtcdKeys(p *program) {
 	u := &keyUsers{program: p, ledger: ledger.New(), groupsIn: 10, compacts: rand.IntN(2) == 0 || p.plan.focus == onEtcd && !oneIn(3)}
+	u.ledger.LargeDeletions = p.plan.shrunk
 	u.ledger.OthersCompact, u.ledger.LeaseSlack = p.compacted.Load, workload.ClockSlack
 	if p.plan.timeMayBeLost() {
 		u.ledger.LeaseSlack = time.Hour

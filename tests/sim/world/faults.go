@@ -109,6 +109,13 @@ var faults = []fault{
 	{name: isolatedZone, spreads: true, strike: isolateZone},
 }
 
+// focusedFaults come only in runs with a focus. A new entry of faults would change the order of the
+// faults for the kept seeds.
+var focusedFaults = []fault{
+	randomGroups,
+	{name: "quota refuses all writes", voters: 3, sick: true, strike: exceedQuota},
+}
+
 func faultNamed(name string) fault {
 	return faults[slices.IndexFunc(faults, func(f fault) bool { return f.name == name })]
 }
@@ -347,8 +354,28 @@ func fillDisk(m *machine) func() {
 		})
 	}
 	m.w.compacted.Store(true)
-	limit(func() int64 { return m.disk.Used() + 1 + rand.Int64N(8<<10) })
+	limit(func() int64 {
+		room := rand.Int64N(8 << 10)
+		if room%4 == 0 { // an overdrawn quota: what the node frees gives it no room
+			return 1
+		}
+		return m.disk.Used() + 1 + room
+	})
 	return func() { limit(func() int64 { return 0 }) }
+}
+
+// exceedQuota makes one disk at a time refuse writes even into preallocated space, as a file system
+// with copy-on-write may.
+func exceedQuota(m *machine) func() {
+	if taken := m.w.overQuota.Swap(true); taken {
+		return nil
+	}
+	m.w.compacted.Store(true)
+	m.drive.overQuota.Store(true)
+	return func() {
+		m.drive.overQuota.Store(false)
+		m.w.overQuota.Store(false)
+	}
 }
 
 // setClock sets one wall clock wrong. Most clocks must be right.

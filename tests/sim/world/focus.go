@@ -47,7 +47,7 @@ func (p *plan) narrow() {
 	rng, run := rand.New(rand.NewPCG(p.seed, hashOf("focus"))), turns(p.seed)
 	p.calmTime, p.lastingTime = 5*time.Second, 0
 	p.faultGap = oneOf(rng, 700*time.Millisecond, 1500*time.Millisecond, 3*time.Second)
-	p.faults = byTurns(run, faults, 11, func(f fault) string { return f.name })
+	p.faults = byTurns(run, slices.Concat(faults, focusedFaults), 11, func(f fault) string { return f.name })
 	p.commands = byTurns(run, commands, 7, func(c command) string { return c.name })
 	p.programs, p.traffic, p.trials = nil, nil, trials{}
 	p.loseLeaders, p.loseZone, p.awaitsCalm, p.backlog = false, false, false, false
@@ -57,21 +57,52 @@ func (p *plan) narrow() {
 	if !run.of("scrub", 5) {
 		p.care.scrub = 0
 	}
+	if run.of("partitions", 6) {
+		p.choosePartitions()
+	}
 	if p.focus == onPrograms {
 		p.choosePrograms(rng)
 		return
 	}
 
-	p.voters = max(p.voters, oneOf(rng, 1, 3, 3, 3)) // most of the ways of a command need a follower
-	p.layout = newLayout(p.seed, p.voters+p.standbys+p.replicas)
+	if least := oneOf(rng, 1, 3, 3, 3); p.voters < least { // most of the ways of a command need a follower
+		p.setVoters(least)
+	}
+	p.shrunk = !run.of("real thresholds", 4)
 	p.trip = min(p.trip, 40*time.Millisecond) // each client waits for its replies
 	p.stormTime, p.faultGap = time.Minute, 2*p.faultGap
 	p.care.chores, p.care.disaster = false, ""
-	p.pressures = subset(p.seed, pressures, 60, func(f pressure) string { return f.name })
+	p.pressures = append(p.pressures, subset(p.seed, pressures, 60, func(f pressure) string { return f.name })...)
 	p.programs, p.fillsMemory = []kind{{"commands", sendCommands}}, rng.IntN(3) > 0
 	if p.focus == onEtcd {
 		p.programs, p.fillsMemory = []kind{{"etcd keys", useEtcdKeys}}, rng.IntN(5) == 0
 	}
+}
+
+func (p *plan) setVoters(n int) {
+	p.voters, p.standbys = n, min(p.standbys, mostMachines-n-p.replicas)
+	p.layout = newLayout(p.seed, p.voters+p.standbys+p.replicas)
+}
+
+// choosePartitions splits the cluster again and again. Only with five voters can a leader keep a
+// follower and lose its majority.
+func (p *plan) choosePartitions() {
+	p.setVoters(5)
+	p.pressures = []pressure{{randomGroups, 4 * time.Second}}
+	if rand.New(rand.NewPCG(p.seed, hashOf("near voters"))).IntN(3) > 0 {
+		p.layout, p.readLease = layout{}, false // zones may take votes away, and a lease excuses reads
+	}
+}
+
+// chooseLongLeases makes all leases so long that the lease clock rests. One short lease would
+// prevent that, so the clients that have only short ones stay out.
+func (p *plan) chooseLongLeases(rng *rand.Rand) {
+	p.longerLeases, p.calmTime = oneOf(rng, 30*time.Second, 36*time.Second), 50*time.Second
+	p.traffic = slices.DeleteFunc(p.traffic, func(name string) bool { return name == "lease" })
+	p.programs = slices.DeleteFunc(p.programs, func(k kind) bool {
+		return k.name == "etcd keys" || k.name == "etcd lock" || k.name == deadHolder.name
+	})
+	p.programs = append(p.programs, kind{deadHolder.name, abandonLeases})
 }
 
 // choosePrograms also chooses the trials and the last phases, in which programs have few excuses.
@@ -81,6 +112,10 @@ func (p *plan) choosePrograms(rng *rand.Rand) {
 	p.pace = oneOf(rng, 100*time.Millisecond, 200*time.Millisecond)
 	p.programs = byTurns(run, kinds, 8, func(k kind) string { return k.name })
 	p.traffic = byTurns(run, workload.Kinds(), 10, func(name string) string { return name })
+	p.programs = append(p.programs, byTurns(run, focusedKinds, 3, func(k kind) string { return k.name })...)
+	if run.of("long leases", 6) {
+		p.chooseLongLeases(rng)
+	}
 	p.trials = newTrials(p).only(uint64(run))
 	if run.of("lasting faults", 4) {
 		p.lastingTime = 2 * serveTime

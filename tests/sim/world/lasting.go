@@ -84,20 +84,22 @@ func (w *world) chooseMajority(rng *rand.Rand) (chosen nodes) {
 
 // isMajority reports whether the set is a majority of the voters, in the view of each node.
 func (w *world) isMajority(set nodes) bool {
-	for _, m := range w.machines {
-		var voters []string
-		m.locked(func() { voters = m.voters })
-		in := 0
-		for _, other := range w.machines {
-			if set&other.only() != 0 && slices.Contains(voters, other.nodeID()) {
-				in++
-			}
-		}
-		if len(voters) > 0 && in <= len(voters)/2 {
-			return false
+	return !slices.ContainsFunc(w.machines, func(m *machine) bool {
+		in, voters := m.votesOf(set)
+		return voters > 0 && in <= voters/2
+	})
+}
+
+// votesOf counts the voters in a set and all voters, in the view of the machine's node.
+func (m *machine) votesOf(set nodes) (in, voters int) {
+	var ids []string
+	m.locked(func() { ids = m.voters })
+	for _, other := range m.w.machines {
+		if set&other.only() != 0 && slices.Contains(ids, other.nodeID()) {
+			in++
 		}
 	}
-	return true
+	return in, len(ids)
 }
 
 func (w *world) names(set nodes) (names []string) {

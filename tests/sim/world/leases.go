@@ -27,6 +27,9 @@ const (
 	stallCommits, graceCommits = 2, 2
 )
 
+// renewalGrace has, by API, how much longer than its TTL a renewed lease lasts (docs/leases.md).
+var renewalGrace = map[string]time.Duration{"etcd": 1200 * time.Millisecond}
+
 // commitBefore returns the time of a commit by which the lease clock may go at a moment. That time
 // falls by a quarter of the time that passes, after the few seconds in which a tick takes it over.
 func (w *world) commitBefore(t time.Time) (longest time.Duration) {
@@ -40,9 +43,13 @@ func (w *world) commitBefore(t time.Time) (longest time.Duration) {
 }
 
 // mostLeaseTime returns how much of a lease's time has passed since a moment, at most: all time
-// that is near an entry that was applied.
-func (w *world) mostLeaseTime(since time.Time) (passed time.Duration) {
-	nearTo := func(t time.Time) time.Duration { return countedStall + tickTime + stallCommits*w.commitBefore(t) }
+// that is near an entry that was applied. An outage may also cost a long lease 2 % of its TTL.
+func (w *world) mostLeaseTime(since time.Time, ttl time.Duration) (passed time.Duration) {
+	stall := countedStall + tickTime
+	if w.plan.longerLeases > 0 {
+		stall += ttl / 50
+	}
+	nearTo := func(t time.Time) time.Duration { return stall + stallCommits*w.commitBefore(t) }
 	counted, samples := since, w.samplesSince(since.Add(-nearTo(since)-tickTime))
 	count := func(applied time.Time) {
 		near := nearTo(applied)
@@ -167,6 +174,7 @@ func (p *program) grantSession(ctx context.Context, key string, ttl time.Duratio
 
 // lease is one that a program has got.
 type lease struct {
+	api           string
 	name          string
 	ttl           time.Duration
 	renew, exists question
@@ -181,7 +189,7 @@ func (p *program) eachLease(least, most time.Duration, use func(*lease)) {
 		p.repeat(time.Second, func() {
 			n++
 			key := strings.ReplaceAll(p.name, " ", "-") + "/" + api.name + "/" + strconv.Itoa(n)
-			l := &lease{name: key, ttl: (least + upTo(most-least)).Round(time.Second), sent: time.Now()}
+			l := &lease{api: api.name, name: key, ttl: p.plan.longerLeases + (least + upTo(most-least)).Round(time.Second), sent: time.Now()}
 			l.exists = func(ctx context.Context) (bool, error) { return api.exists(ctx, key) }
 			if within(time.Second, func(ctx context.Context) (err error) { l.renew, err = api.grant(ctx, key, l.ttl); return err }) == nil {
 				l.answered = time.Now()
@@ -196,7 +204,7 @@ func (p *program) eachLease(least, most time.Duration, use func(*lease)) {
 func renewLate(p *program) {
 	p.eachLease(3*time.Second, 6*time.Second, func(l *lease) {
 		for due := upTo(l.ttl * 3 / 4); !p.ending.Load(); time.Sleep(tickTime) {
-			if p.mostLeaseTime(l.sent) < due {
+			if p.mostLeaseTime(l.sent, l.ttl) < due {
 				continue
 			}
 			sent := time.Now()
@@ -215,7 +223,7 @@ func renewLate(p *program) {
 // judgeSurvival judges a lease that the cluster has just said to exist, or not. Its last renewal
 // was no earlier than renewed. One that exists is a case only if an outage has saved it.
 func (p *program) judgeSurvival(name string, ttl time.Duration, renewed time.Time, exists bool) {
-	passed := p.mostLeaseTime(renewed)
+	passed := p.mostLeaseTime(renewed, ttl)
 	switch {
 	case exists && time.Since(renewed) > ttl:
 		p.judged(hiddenLease)
@@ -228,7 +236,9 @@ func (p *program) judgeSurvival(name string, ttl time.Duration, renewed time.Tim
 // abandonLeases gets leases, perhaps renews them once, and waits for the end of their keys.
 func abandonLeases(p *program) {
 	p.eachLease(2*time.Second, 3*time.Second, func(l *lease) {
+		longest := l.ttl
 		if rand.IntN(3) == 0 {
+			longest += renewalGrace[l.api]
 			time.Sleep(upTo(l.ttl / 2))
 			sent := time.Now()
 			if alive, err := ask(l.renew); err != nil || !alive || time.Since(sent) > p.plan.writeLimit() {
@@ -240,10 +250,10 @@ func abandonLeases(p *program) {
 		for ; !p.ending.Load(); time.Sleep(2 * tickTime) {
 			passed, grace := p.leastLeaseTime(l.answered)
 			exists, err := ask(l.exists)
-			if err != nil || exists && passed <= l.ttl+grace {
+			if err != nil || exists && passed <= longest+grace {
 				continue
 			}
-			if !exists && p.mostLeaseTime(l.sent) < l.ttl-tickTime {
+			if !exists && p.mostLeaseTime(l.sent, l.ttl) < l.ttl-tickTime {
 				p.judgeSurvival(l.name, l.ttl, l.sent, false)
 			}
 			if p.judges(deadHolder, p.timeWasInDoubt(l.sent)) && exists {

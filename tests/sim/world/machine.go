@@ -223,7 +223,7 @@ func (p *process) main(cfg server.Config) {
 	case err == nil || p.dead.Load() || p.leaving.Load() || errors.Is(err, context.Canceled):
 	case errors.Is(err, bitcask.ErrCorrupt) && p.isSound():
 		p.w.violate(staysUp, "", "%s finds damage on a sound disk: %v", p.name, err)
-	case p.hurt() || p.drive.sick.Load() > 0 || p.drive.slow.Load() > int64(time.Second) || errors.Is(err, syscall.ENOSPC):
+	case p.hurt() || p.drive.sick.Load() > 0 || p.drive.slow.Load() > int64(time.Second) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT):
 		p.w.note("", "%s exits: %v", p.name, err)
 		p.w.excused(staysUp)
 		p.w.reach(stoppedByItself)

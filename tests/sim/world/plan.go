@@ -23,6 +23,8 @@ type plan struct {
 	secret, readLease          bool
 	hostNames                  bool // the nodes advertise names for their peer ports
 	slowReads, fillsMemory     bool
+	shrunk                     bool          // the product has low thresholds; see package threshold
+	longerLeases               time.Duration // holders add it to each time to live
 	leaderWait, replaceAfter   time.Duration
 	snapshotBytes              int64
 	syncTime                   time.Duration // of a healthy disk, at most
@@ -165,6 +167,7 @@ func (p *plan) String() string {
 	}{
 		{p.upgrade, "upgrade"}, {p.secret, "secret"}, {p.readLease, "read leases"},
 		{p.hostNames, "host names"}, {p.slowReads, "slow reads"}, {p.hiccups > 0, "late packets"}, {p.fillsMemory, "full memory"},
+		{p.shrunk, "low thresholds"}, {p.longerLeases > 0, "long leases"},
 	} {
 		if option.on {
 			b.WriteString(", " + option.name)

@@ -64,6 +64,13 @@ var kinds = []kind{
 	{greedyClient, beGreedy},
 }
 
+// focusedKinds are cheap, so they get more turns. Broad plans do not have them.
+var focusedKinds = []kind{
+	{"waiters", waitForElements},
+	{"sequences", sendSequences},
+	{"dialogs", playDialogs},
+}
+
 // program is a client on a computer of its own.
 type program struct {
 	*world

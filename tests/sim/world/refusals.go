@@ -40,7 +40,7 @@ func (w *world) noteCauses() {
 			w.causes.fullDisk.note()
 		}
 		// A node that starts on a full disk gets no reserve.
-		if p := m.process.Load(); p == nil || p.node() == nil || m.drive.noSpace.Load() > 0 {
+		if p := m.process.Load(); p == nil || p.node() == nil || m.drive.noSpace.Load() > 0 || m.drive.overQuota.Load() || m.drive.limit.Load() == 1 {
 			w.causes.reserveUnknown.note()
 		}
 	}

@@ -15,6 +15,9 @@ import (
 // The faults and the command that only plans with zones have.
 const lostZone, isolatedZone, preferZone = "zone lost", "zone cut off", "prefer a zone"
 
+// mostMachines is the size of the largest cluster.
+const mostMachines = 6
+
 // layout says where the machines stand.
 type layout struct {
 	zones string        // a letter for each machine; "" if they have no zones

@@ -18,7 +18,7 @@ import (
 // when the entry is written, and the sync runs while the followers store the entry.
 //
 // Raft's rule still holds: a node counts towards the majority for an entry only if it has the entry
-// on disk. These are the ways in which raft v1.8.0 counts a node:
+// on disk. These are the ways in which raft v1.7.3 counts a node:
 //
 //   - The leader counts itself when StoreLogs returns. If it is the only voter, it needs nobody
 //     else to commit the entry, so StoreLogs syncs first (mayOverlap).

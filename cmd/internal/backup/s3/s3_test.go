@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"encoding/pem"
@@ -8,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -25,12 +27,13 @@ type mock struct {
 	*httptest.Server
 	sync.Mutex
 	accepts    string // the access key
-	conditions string // "": obeyed; or "ignored", "refused", "misjudged"
+	conditions string // "": obeyed; or "ignored", "refused", "refused with 400", "misjudged"
 	wantsMD5   bool
 	loseReply  bool // of the next write
 	object     []byte
 	written    time.Time
 	requests   []string
+	header     http.Header // of the last request
 }
 
 const expiration = "2200-01-01T00:00:00Z"
@@ -40,6 +43,7 @@ func (m *mock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	m.Lock()
 	defer m.Unlock()
 	m.requests = append(m.requests, r.Method+" "+r.URL.Path)
+	m.header = r.Header
 	refuse := func(status int, code, message string) {
 		w.WriteHeader(status)
 		fmt.Fprintf(w, "<Error><Code>%s</Code><Message>%s</Message></Error>", code, message)
@@ -50,7 +54,11 @@ func (m *mock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case strings.HasSuffix(r.URL.Path, "/role"):
 		fmt.Fprintf(w, `{"Code": "Success", "AccessKeyId": %q, "SecretAccessKey": "hidden-secret", "Expiration": %q}`, m.accepts, expiration)
 	case strings.HasPrefix(r.URL.Path, "/latest/"):
+		w.Header().Set("X-Aws-Ec2-Metadata-Token-Ttl-Seconds", "60")
 		fmt.Fprint(w, "role")
+	case strings.Contains(string(body), "Action=AssumeRole&") && strings.Contains(r.Header.Get("Authorization"), "=hidden-1/"):
+		fmt.Fprintf(w, `<AssumeRoleResponse><AssumeRoleResult><Credentials><AccessKeyId>%s</AccessKeyId><SecretAccessKey>hidden-secret</SecretAccessKey>
+			<SessionToken>hidden-session</SessionToken><Expiration>%s</Expiration></Credentials></AssumeRoleResult></AssumeRoleResponse>`, m.accepts, expiration)
 	case strings.Contains(string(body), "WebIdentityToken=hidden-token"):
 		fmt.Fprintf(w, `<AssumeRoleWithWebIdentityResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><AssumeRoleWithWebIdentityResult><Credentials>
 			<AccessKeyId>%s</AccessKeyId><SecretAccessKey>hidden-secret</SecretAccessKey><Expiration>%s</Expiration>
@@ -70,6 +78,8 @@ func (m *mock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		refuse(400, "InvalidRequest", "Content-MD5 is required")
 	case m.conditions == "refused" && match+none != "":
 		refuse(501, "NotImplemented", "")
+	case m.conditions == "refused with 400" && match+none != "":
+		refuse(400, "NotImplemented", "")
 	case m.conditions == "misjudged" && match != "", m.conditions == "" && (none != "" && m.object != nil || match != "" && match != etag()):
 		refuse(412, "PreconditionFailed", "")
 	default:
@@ -129,8 +139,17 @@ func setKey(t *testing.T, key string) {
 	setFile(t, "AWS_SHARED_CREDENTIALS_FILE", "[default]\naws_access_key_id = "+key+"\naws_secret_access_key = hidden-secret\n")
 }
 
+// dialLoopback reaches no other machine, even if a setting is ignored.
+func dialLoopback(ctx context.Context, network, addr string) (net.Conn, error) {
+	host, port, _ := net.SplitHostPort(addr)
+	if host != "127.0.0.1" && host != "bucket.store.test" {
+		return nil, final{fmt.Errorf("%s is no server of this test", addr)}
+	}
+	return new(net.Dialer).DialContext(ctx, network, "127.0.0.1:"+port)
+}
+
 func open(role bool) (*Store, error) {
-	return Open("s3://bucket/prefix", Options{Timeout: time.Minute, InstanceRole: role, Say: func(string, ...any) {}})
+	return Open(context.Background(), "s3://bucket/prefix", Options{Timeout: time.Minute, InstanceRole: role, Dial: dialLoopback, Say: func(string, ...any) {}})
 }
 
 func write(t *testing.T, role bool) error {
@@ -145,7 +164,11 @@ func TestRenewedCredentialsAreUsed(t *testing.T) {
 	for name, renew := range map[string]func(t *testing.T, key string){
 		"file":         setKey,
 		"web identity": func(t *testing.T, _ string) { setFile(t, "AWS_WEB_IDENTITY_TOKEN_FILE", "hidden-token") },
-		"role":         func(*testing.T, string) {},
+		"web identity with a role": func(t *testing.T, _ string) {
+			setFile(t, "AWS_WEB_IDENTITY_TOKEN_FILE", "hidden-token")
+			t.Setenv("AWS_ROLE_ARN", "arn:aws:iam::123456789012:role/backup")
+		},
+		"role": func(*testing.T, string) {},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := startMock(t)
@@ -213,18 +236,18 @@ func TestLivingWriterWithTheSameHostAndProcessIDKeepsTheLock(t *testing.T) {
 	setKey(t, "hidden-1")
 	s, err := open(false)
 	must(t, err)
-	first, err := s.Lock(t.Context())
+	first, err := s.Lock(t.Context(), "")
 	must(t, err)
-	_, err = s.Lock(t.Context())
+	_, err = s.Lock(t.Context(), "")
 	wantError(t, err, "another backup writes there")
 
 	first.unbind() // as its death would
-	_, err = s.Lock(t.Context())
+	_, err = s.Lock(t.Context(), "")
 	must(t, err)
 }
 
 func TestOnlyOneWriterHasTheLock(t *testing.T) {
-	for _, conditions := range []string{"", "ignored", "refused", "misjudged"} {
+	for _, conditions := range []string{"", "ignored", "refused", "refused with 400", "misjudged"} {
 		t.Run(conditions, func(t *testing.T) {
 			m := startMock(t)
 			setKey(t, "hidden-1")
@@ -232,11 +255,11 @@ func TestOnlyOneWriterHasTheLock(t *testing.T) {
 			m.change(func() { m.conditions, m.object, m.written = conditions, other, time.Now() })
 			s, err := open(false)
 			must(t, err)
-			_, err = s.Lock(t.Context())
+			_, err = s.Lock(t.Context(), "")
 			wantError(t, err, "process 1 on elsewhere")
 
 			m.change(func() { m.written, m.loseReply = time.Now().Add(-lockExpiry-time.Second), true })
-			l, err := s.Lock(t.Context())
+			l, err := s.Lock(t.Context(), "")
 			must(t, err)
 			m.change(func() { m.requests, m.loseReply = nil, false })
 			l.renewed = time.Time{}

@@ -3,201 +3,202 @@ package s3
 import (
 	"cmp"
 	"context"
-	"crypto/x509"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
-	"net/http"
 	"net/url"
-	"os"
-	"path/filepath"
-	"slices"
+	"regexp"
 	"strings"
-	"sync"
-	"time"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
-	"golang.org/x/crypto/x509roots/fallback/bundle"
-	"gopkg.in/ini.v1"
 )
 
-// configure makes the client. A variable overrides the profile in AWS's files.
-func (s *Store) configure() error {
-	profile, err := readProfile()
+// configure makes the client.
+func (s *Store) configure(ctx context.Context) error {
+	found, err := readSettings(ctx)
 	if err != nil {
 		return err
 	}
-	common := cmp.Or(os.Getenv("AWS_ENDPOINT_URL"), profile["endpoint_url"])
-	endpoint, err := url.Parse(cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), common, "https://s3.amazonaws.com"))
+	defer found.close()
+	text, err := found.endpoint(ctx)
+	if err != nil {
+		return err
+	}
+	endpoint, err := url.Parse(strings.TrimSpace(text))
 	if err != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || endpoint.Host == "" || endpoint.User != nil || strings.Trim(endpoint.Path, "/") != "" {
 		return errors.New("AWS_ENDPOINT_URL, or the profile's endpoint_url, must be https://HOST[:PORT] or http://HOST[:PORT], without a login or a path")
 	}
-	transport, err := newTransport(cmp.Or(os.Getenv("AWS_CA_BUNDLE"), profile["ca_bundle"]), s.options.Timeout)
+	style, err := found.addressing(endpoint)
 	if err != nil {
 		return err
 	}
-	region := cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), profile["region"])
-	s.provider = new(provider)
-	switch {
-	case os.Getenv("AWS_ACCESS_KEY_ID") != "":
-		s.provider.Provider = new(credentials.EnvAWS)
-	case os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "": // with this variable, IAM asks only STS
-		s.provider.Provider = &credentials.IAM{Endpoint: cmp.Or(os.Getenv("AWS_ENDPOINT_URL_STS"), common), Region: region}
-	case profile["role_arn"] != "":
-		return errors.New(`a profile with role_arn is not supported: use one with credential_process = aws configure export-credentials --profile NAME`)
-	case cmp.Or(profile["aws_access_key_id"], profile["credential_process"], profile["sso_role_name"]) != "":
-		s.provider.Provider = new(credentials.FileAWSCredentials)
-	case s.options.InstanceRole:
-		s.provider.Provider = instanceRole()
-	default:
-		return errors.New("there are no credentials for the bucket: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, AWS_PROFILE or AWS_WEB_IDENTITY_TOKEN_FILE, " +
-			"or give --s3-instance-role for the role of this machine")
+	if err := found.checkCredentials(s.options.InstanceRole); err != nil {
+		return err
 	}
+	transport, err := newTransport(found.caBundle(), s.options)
+	if err != nil {
+		return err
+	}
+	s.endpoint = endpoint.Scheme + "://" + endpoint.Host
+	s.provider = &provider{transport: transport, instanceRole: s.options.InstanceRole}
 	s.credentials = credentials.New(s.provider)
-	s.core, err = minio.NewCore(endpoint.Host, &minio.Options{Creds: s.credentials, Secure: endpoint.Scheme == "https", Transport: transport, Region: region, MaxRetries: 1})
+	s.core, err = minio.NewCore(endpoint.Host, &minio.Options{
+		Creds: s.credentials, Secure: endpoint.Scheme == "https", Transport: transport, Region: found.region(), BucketLookup: style, MaxRetries: 1,
+	})
+	if err == nil { // minio rewrites Amazon's names
+		s.core.SetS3EnableDualstack(strings.Contains(text, ".dualstack.") || text == amazon && found.dualStack() != aws.DualStackEndpointStateDisabled)
+	}
 	return err
 }
 
-// instanceRole asks the agent of the container if there is one, and otherwise the machine.
-func instanceRole() credentials.Provider {
-	if os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")+os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI") != "" {
-		return new(credentials.IAM)
-	}
-	return &credentials.IAM{Endpoint: strings.TrimSuffix(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "/")}
+// settings are what AWS's library finds in the variables and the files. A variable overrides the
+// profile.
+type settings struct {
+	env                 config.EnvConfig
+	profile             config.SharedConfig
+	config, credentials awsFile
 }
 
-// readProfile returns the settings of the chosen profile in both of AWS's files.
-func readProfile() (map[string]string, error) {
-	name, settings := cmp.Or(os.Getenv("AWS_PROFILE"), "default"), map[string]string{}
-	home, _ := os.UserHomeDir() // a service may have none
-	for _, file := range [][2]string{{"AWS_CONFIG_FILE", "config"}, {"AWS_SHARED_CREDENTIALS_FILE", "credentials"}} {
-		path := os.Getenv(file[0])
-		named := path != ""
-		if !named {
-			path = filepath.Join(cmp.Or(home, "/"), ".aws", file[1])
+// readSettings sends no request. The caller must close the result.
+func readSettings(ctx context.Context) (_ *settings, err error) {
+	s := new(settings)
+	defer func() {
+		if err != nil {
+			s.close()
 		}
-		parsed, err := ini.Load(path)
-		switch {
-		case errors.Is(err, fs.ErrNotExist), !named && errors.Is(err, fs.ErrPermission):
-			continue
-		case errors.As(err, new(*fs.PathError)):
-			return nil, err
-		case err != nil: // it quotes a line, which may be a secret
-			return nil, fmt.Errorf("%s has a line that is neither [PROFILE] nor NAME = VALUE", path)
+	}()
+	if s.env, err = config.NewEnvConfig(); err != nil {
+		return nil, err
+	}
+	name := cmp.Or(s.env.SharedConfigProfile, "default")
+	if s.config, err = openFile(s.env.SharedConfigFile, "config", name); err != nil {
+		return nil, err
+	}
+	if s.credentials, err = openFile(s.env.SharedCredentialsFile, "credentials", name); err != nil {
+		return nil, err
+	}
+	s.profile, err = config.LoadSharedConfigProfile(ctx, name, func(o *config.LoadSharedConfigOptions) {
+		o.ConfigFiles, o.CredentialsFiles = []string{s.config.path}, []string{s.credentials.path}
+	})
+	if absent, ok := errors.AsType[config.SharedConfigProfileNotExistError](err); ok && absent.Profile == name {
+		if name == "default" {
+			return s, nil
 		}
-		for _, section := range []string{name, "profile " + name} {
-			for _, key := range parsed.Section(section).Keys() {
-				settings[key.Name()] = key.Value()
+		return nil, fmt.Errorf("AWS_PROFILE or AWS_DEFAULT_PROFILE is %q, and AWS's files have no such profile: it begins with [profile %[1]s] in config, and with [%[1]s] in credentials", name)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read AWS's files: %w", err)
+	}
+	return s, nil
+}
+
+func (s *settings) close() {
+	s.config.close()
+	s.credentials.close()
+}
+
+// value returns a setting of the profile that the library may not offer.
+func (s *settings) value(name string) string {
+	return cmp.Or(s.credentials.value(name), s.config.value(name))
+}
+
+func (s *settings) region() string { return cmp.Or(s.env.Region, s.profile.Region, s.value("region")) }
+
+func (s *settings) caBundle() string {
+	return cmp.Or(s.env.CustomCABundle, s.profile.CustomCABundle, s.value("ca_bundle"))
+}
+
+func (s *settings) dualStack() aws.DualStackEndpointState {
+	return cmp.Or(s.env.UseDualStackEndpoint, s.profile.UseDualStackEndpoint)
+}
+
+func (s *settings) ignoresEndpoints() bool {
+	return aws.ToBool(cmp.Or(s.env.IgnoreConfiguredEndpoints, s.profile.IgnoreConfiguredEndpoints))
+}
+
+// configuredEndpoint returns the endpoint of a service in AWS's order of precedence, or "".
+func (s *settings) configuredEndpoint(ctx context.Context, service string) string {
+	if s.ignoresEndpoints() {
+		return ""
+	}
+	inVariable, _, _ := s.env.GetServiceBaseEndpoint(ctx, service) // these never fail
+	inSection, _, _ := s.profile.GetServiceBaseEndpoint(ctx, service)
+	return cmp.Or(inVariable, s.env.BaseEndpoint, inSection, s.credentials.value("endpoint_url"), s.profile.BaseEndpoint, s.config.value("endpoint_url"))
+}
+
+// endpoint returns that of S3. It is Amazon's only if nothing points to another store.
+func (s *settings) endpoint(ctx context.Context) (string, error) {
+	if s.ignoresEndpoints() {
+		return s.amazonEndpoint()
+	}
+	endpoint := s.configuredEndpoint(ctx, "S3")
+	if _, inVariable, _ := s.env.GetServiceBaseEndpoint(ctx, "S3"); inVariable || s.env.BaseEndpoint != "" {
+		return endpoint, nil
+	}
+	services := s.profile.Services.ServiceValues
+	own, hasS3 := services["s3"]
+	_, unindented := services["endpoint_url"]
+	ofPlugin := cmp.Or(s.value("s3.endpoint_url"), s.value("s3api.endpoint_url")) // for awscli-plugin-endpoint
+	switch name := s.value("services"); {
+	case name != "" && (len(services) == 0 || unindented || hasS3 && len(own) == 0):
+		return "", fmt.Errorf(`the profile names services, so AWS's file config needs that line, and a section [services %s] with "s3 =" and an indented endpoint_url below it`, name)
+	case endpoint != "" && ofPlugin != "" && endpoint != ofPlugin:
+		return "", errors.New(`the profile has two endpoints, and AWS's tools take the one below "s3 =" only with a plugin: remove one, or set AWS_ENDPOINT_URL`)
+	case endpoint != "" || ofPlugin != "":
+		return cmp.Or(endpoint, ofPlugin), nil
+	case hasEmpty(own, s.config.lines, s.credentials.lines):
+		return "", errors.New("the profile's endpoint_url or services is empty: fill it in, or remove the line for Amazon's S3")
+	case s.config.missing:
+		return "", fmt.Errorf("AWS_CONFIG_FILE names %s, which does not exist, so the endpoint is not known", s.config.path)
+	}
+	return s.amazonEndpoint()
+}
+
+// hasEmpty reports whether a setting that should lead to the endpoint has no value.
+func hasEmpty(sections ...map[string]string) bool {
+	for _, section := range sections {
+		for _, name := range []string{"endpoint_url", "s3.endpoint_url", "services"} {
+			if value, found := section[name]; found && value == "" {
+				return true
 			}
 		}
 	}
-	if name != "default" && len(settings) == 0 {
-		return nil, fmt.Errorf("AWS_PROFILE is %q, and AWS's files have no such profile", name)
-	}
-	return settings, nil
+	return false
 }
 
-// credentialsError means that no request was sent, for lack of credentials.
-type credentialsError struct{ error }
+// amazon is the endpoint from which minio derives that of the bucket's region.
+const amazon = "https://s3.amazonaws.com"
 
-// provider remembers the latest credentials, to keep them out of messages.
-type provider struct {
-	credentials.Provider
+var amazonRegion = regexp.MustCompile(`^([a-z]{2,4}(-[a-z]+)+-[1-9]\d?)?$`)
 
-	mu      sync.Mutex
-	secrets []string
-}
-
-func (p *provider) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
-	v, err := p.Provider.RetrieveWithCredContext(cc)
-	token, _ := os.ReadFile(os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE")) // mostly there is none
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	const keptSecrets = 16 // a request under way may have earlier ones
-	for _, secret := range []string{v.AccessKeyID, v.SecretAccessKey, v.SessionToken, strings.TrimSpace(string(token))} {
-		if len(secret) > 3 && !slices.Contains(p.secrets, secret) {
-			p.secrets = append(p.secrets[max(len(p.secrets)-keptSecrets, 0):], secret)
-		}
-	}
+func (s *settings) amazonEndpoint() (string, error) {
+	region := s.region()
 	switch {
-	case errors.As(err, new(ini.ErrDelimiterNotFound)): // see readProfile
-		err = errors.New("one of AWS's files has a line that cannot be read")
-	case err == nil && (v.AccessKeyID == "" || v.SecretAccessKey == ""):
-		err = errors.New("the access key or its secret (AWS_SECRET_ACCESS_KEY) is missing")
+	case !amazonRegion.MatchString(region):
+		return "", fmt.Errorf("%.40q is no region of Amazon's, and no other endpoint is set: set AWS_ENDPOINT_URL", region)
+	case cmp.Or(s.env.UseFIPSEndpoint, s.profile.UseFIPSEndpoint) != aws.FIPSEndpointStateEnabled:
+		return amazon, nil
+	case region == "":
+		return "", errors.New("an endpoint for FIPS needs a region: set AWS_REGION")
+	case s.dualStack() == aws.DualStackEndpointStateEnabled:
+		region = "dualstack." + region
 	}
-	if err != nil {
-		return v, credentialsError{fmt.Errorf("get the credentials: %w", err)}
-	}
-	return v, nil
+	return "https://s3-fips." + region + ".amazonaws.com", nil
 }
 
-// maxMessageBytes limits what is quoted of a store's answer.
-const maxMessageBytes = 600
-
-// redact removes the credentials from a text, because a store may repeat them in its answer.
-func (p *provider) redact(text string) string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, secret := range p.secrets {
-		text = strings.ReplaceAll(text, secret, "***")
+// addressing says whether the bucket's name belongs in the host name or in the path.
+func (s *settings) addressing(endpoint *url.URL) (minio.BucketLookupType, error) {
+	switch style := cmp.Or(s.value("s3.addressing_style"), s.profile.Services.ServiceValues["s3"]["addressing_style"], s.value("addressing_style")); {
+	case style == "", style == "auto":
+		return minio.BucketLookupAuto, nil
+	case style == "virtual" && net.ParseIP(endpoint.Hostname()) == nil:
+		return minio.BucketLookupDNS, nil
+	case style == "virtual", style == "path":
+		return minio.BucketLookupPath, nil
+	default:
+		return 0, fmt.Errorf("the profile's addressing_style is %.40q, and must be auto, path or virtual", style)
 	}
-	return text[:min(len(text), maxMessageBytes)]
-}
-
-func newTransport(caBundle string, timeout time.Duration) (*http.Transport, error) {
-	t, err := minio.DefaultTransport(true)
-	if err != nil {
-		return nil, err
-	}
-	if system, err := x509.SystemCertPool(); caBundle == "" && (err != nil || system.Equal(x509.NewCertPool())) {
-		t.TLSClientConfig.RootCAs = publicAuthorities()
-	}
-	if caBundle != "" {
-		text, err := os.ReadFile(caBundle)
-		if err != nil {
-			return nil, fmt.Errorf("AWS_CA_BUNDLE: %w", err)
-		}
-		if t.TLSClientConfig.RootCAs = x509.NewCertPool(); !t.TLSClientConfig.RootCAs.AppendCertsFromPEM(text) {
-			return nil, fmt.Errorf("AWS_CA_BUNDLE: %s has no certificate", caBundle)
-		}
-	}
-	t.ResponseHeaderTimeout, t.IdleConnTimeout = 0, timeout/2
-	t.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
-		conn, err := (&net.Dialer{Timeout: timeout}).DialContext(ctx, network, addr)
-		if err != nil {
-			return nil, err
-		}
-		return watchedConn{conn, timeout}, nil
-	}
-	return t, nil
-}
-
-// publicAuthorities is for a system that has none, such as our image.
-func publicAuthorities() *x509.CertPool {
-	pool := x509.NewCertPool()
-	for root := range bundle.Roots() {
-		if certificate, err := x509.ParseCertificate(root.Certificate); err == nil {
-			pool.AddCertWithConstraint(certificate, root.Constraint)
-		}
-	}
-	return pool
-}
-
-// watchedConn fails when no byte has moved for a time. A limit for a whole request would cut off
-// those on a slow link.
-type watchedConn struct {
-	net.Conn
-	timeout time.Duration
-}
-
-func (c watchedConn) Read(p []byte) (int, error) {
-	_ = c.SetDeadline(time.Now().Add(c.timeout)) // Read reports a closed connection
-	return c.Conn.Read(p)
-}
-
-func (c watchedConn) Write(p []byte) (int, error) {
-	_ = c.SetDeadline(time.Now().Add(c.timeout)) // Write reports a closed connection
-	return c.Conn.Write(p)
 }

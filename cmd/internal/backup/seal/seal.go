@@ -22,6 +22,8 @@ import (
 
 	"filippo.io/age"
 	"github.com/klauspost/compress/zstd"
+
+	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
 const (
@@ -48,10 +50,10 @@ type Recipients struct {
 func ParseRecipients(args []string) (*Recipients, error) {
 	r := new(Recipients)
 	for _, arg := range args {
-		text := strings.TrimSpace(arg)
-		if !strings.HasPrefix(text, "age1") {
+		text := trimLines(arg)
+		if _, err := age.ParseRecipients(strings.NewReader(text)); err != nil {
 			if file, err := readKeyFile(arg); err == nil {
-				text = string(file)
+				text = file
 			}
 		}
 		if strings.Contains(strings.ToUpper(text), "AGE-SECRET-KEY-") {
@@ -59,7 +61,7 @@ func ParseRecipients(args []string) (*Recipients, error) {
 		}
 		keys, err := age.ParseRecipients(strings.NewReader(text))
 		if err != nil {
-			return nil, errors.New(`this is neither a whole public key of age (age1…) nor a readable file of such keys; "age-keygen" makes one`)
+			return nil, fmt.Errorf(`this is neither a whole public key of age (age1…) nor a readable file of such keys%s; "age-keygen" makes one`, wrongLine(text, age.ParseRecipients))
 		}
 		r.keys = append(r.keys, keys...)
 	}
@@ -73,13 +75,35 @@ func ParseRecipients(args []string) (*Recipients, error) {
 }
 
 // readKeyFile reads at most 1 MiB, because the name may be that of a device.
-func readKeyFile(name string) ([]byte, error) {
+func readKeyFile(name string) (string, error) {
 	f, err := os.Open(name)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	defer func() { _ = f.Close() }() // the file was only read
-	return io.ReadAll(io.LimitReader(f, 1<<20))
+	data, err := io.ReadAll(io.LimitReader(f, 1<<20))
+	return trimLines(input.Decode(data)), err
+}
+
+// trimLines drops what editors, shells and password managers put around a key. It also drops the
+// label with which age-keygen prints a public key.
+func trimLines(text string) string {
+	lines := strings.Split(text, "\n")
+	for i, line := range lines {
+		lines[i] = strings.TrimPrefix(strings.Trim(input.Trim(line), `"'`), "Public key: ")
+	}
+	return strings.Join(lines, "\n")
+}
+
+// wrongLine names the first line of several that is no key. age's own error may quote it.
+func wrongLine[Key any](text string, parse func(io.Reader) ([]Key, error)) string {
+	lines := strings.Split(text, "\n")
+	for i, line := range lines {
+		if _, err := parse(strings.NewReader(line)); err != nil && len(lines) > 1 && line != "" && line[0] != '#' {
+			return fmt.Sprintf(" (see line %d)", i+1)
+		}
+	}
+	return ""
 }
 
 // Fingerprint identifies the set of keys. It is "" if there are none.
@@ -167,9 +191,9 @@ func ReadIdentities(files []string) (*Identities, error) {
 		if err != nil {
 			return nil, err
 		}
-		keys, err := age.ParseIdentities(bytes.NewReader(text))
+		keys, err := age.ParseIdentities(strings.NewReader(text))
 		if err != nil {
-			return nil, fmt.Errorf(`%s is not a file of private keys (AGE-SECRET-KEY-…), as "age-keygen" writes it`, name)
+			return nil, fmt.Errorf(`%s is not a file of private keys (AGE-SECRET-KEY-…), as "age-keygen" writes it%s`, name, wrongLine(text, age.ParseIdentities))
 		}
 		ids.keys = append(ids.keys, keys...)
 	}

@@ -27,18 +27,19 @@ func (r changeResult) WriteText(w io.Writer) error {
 }
 
 func newClusterRemove() *cobra.Command {
-	return newChange(cli.Connection{}, "remove ID", "Take a node out of the cluster, dead or alive", `Take a node out of the cluster, dead or alive. If it leads, it hands leadership over
-first. The command is refused if the remaining voters could not accept writes. A standby
-takes the free place, and the answer says how many nodes the cluster can lose now. A
-removed node serves nothing any more, and its directory is refused: it comes back only as
-a new node, with --join and an empty directory. If such a node runs already under the name
-ID, it takes the place of the removed one by itself. Don't repeat the command then: it
-would remove the new node.`, func(args []string) []any { return []any{"REMOVE", args[0]} })
+	return newChange(cli.Connection{}, "remove ID", "Remove a node from the cluster, whether or not it is running", `Remove a node from the cluster, whether or not it is running. If it leads, it hands
+leadership over first. The command is refused if the remaining voters could not accept
+writes. A standby replaces a removed voter, and the output says how many nodes the
+cluster can lose now. A removed node serves nothing any more, and its directory is
+refused: it comes back only as a new node, with --join and an empty directory. If such
+a node runs already under the name ID, it takes the place of the removed one by
+itself. Don't repeat the command then: it would remove the new node.`, func(args []string) []any { return []any{"REMOVE", args[0]} })
 }
 
 func newClusterTransfer() *cobra.Command {
-	return newChange(cli.Connection{}, "transfer [ID]", "Let another node lead", `Let another node lead: the named one, or the one that is most up to date. The command
-is refused if that node does not answer, has no vote, or is not caught up.`, func(args []string) []any {
+	return newChange(cli.Connection{}, "transfer [ID]", "Transfer the leadership to another node", `Transfer the leadership to another node: the named one, or the one that is most up to
+date. The command is refused if that node does not answer, has no vote, or is not
+caught up.`, func(args []string) []any {
 		return append([]any{"TRANSFER"}, anys(args)...)
 	})
 }
@@ -72,7 +73,7 @@ node comes back only as a new one, with --join and an empty directory.`, func([]
 }
 
 func newClusterFinalize() *cobra.Command {
-	return newChange(cli.Connection{}, "finalize", "End an upgrade, and close the way back", `Raise the feature level now. After that, the earlier version can open neither the data nor
+	return newChange(cli.Connection{}, "finalize", "Finish an upgrade; no downgrade is possible afterwards", `Raise the feature level now. After that, the earlier version can open neither the data nor
 new backups. Without this command, the level rises when a command needs it, or seven days
 after the last node was upgraded. The command is refused while a member is down, runs an
 earlier version, or has a lower --max-level.`, func([]string) []any { return []any{"FINALIZE"} })
@@ -81,11 +82,11 @@ earlier version, or has a lower --max-level.`, func([]string) []any { return []a
 func newClusterReplace() *cobra.Command {
 	c := cli.Connection{Patient: true}
 	limit := 10 * time.Minute
-	cmd := c.Command(true, "replace OLD NEW", "Take a node out once a new one votes in its place",
-		`Give the place of the node OLD to the node NEW, and take OLD out of the cluster. Start NEW
-with --join; the command waits until NEW has caught up. You can stop and repeat the command.
-It is refused if NEW is a voter already and the cluster would survive fewer failures
-without OLD.`,
+	cmd := c.Command(true, "replace OLD NEW", "Replace a node with a new one",
+		`Make the node NEW a voter in place of the node OLD, and remove OLD from the cluster.
+Start NEW with --join; the command waits until NEW has caught up. You can stop and
+repeat the command. It is refused if NEW is a voter already and the cluster would
+survive fewer failures without OLD.`,
 		func(cmd *cobra.Command, sdk *client.Client, args []string) error {
 			r, err := replaceNode(cmd.Context(), sdk, args[0], args[1], limit, cmd.ErrOrStderr())
 			if err != nil {

@@ -25,10 +25,10 @@ const initPause = 500 * time.Millisecond
 func newClusterInit() *cobra.Command {
 	c := cli.Connection{Patient: true}
 	limit, nodes := 30*time.Second, 0
-	cmd := c.Command(true, "init", "Found a cluster, unless it exists",
-		`Found a cluster of the nodes that were started with --join and wait for one. All new
-nodes that have met become voters, except read replicas. If a cluster exists, nothing
-changes, and the exit code is 0. You can stop and repeat the command.
+	cmd := c.Command(true, "init", "Create a cluster, unless it exists",
+		`Create a cluster from the nodes that were started with --join and wait for one. All
+new nodes that have found each other become voters, except read replicas. If a cluster
+exists, nothing changes, and the exit code is 0. You can stop and repeat the command.
 
 The command waits until every address in the --join of each node answers, because a
 node that is down may have a cluster's data. If --join does not list all nodes, give
@@ -40,7 +40,7 @@ their number with --nodes.`,
 			}
 			return c.Print(cmd.OutOrStdout(), r)
 		})
-	cmd.Flags().Var(flagset.Count(&nodes, 1, 99), "nodes", "wait until this many new nodes have met (default: those of --join, and at least two)")
+	cmd.Flags().Var(flagset.Count(&nodes, 1, 99), "nodes", "wait until this many new nodes have found each other (default: those of --join, and at least two)")
 	cmd.Flags().Var(flagset.Duration(&limit), "wait", "how long to wait for the nodes")
 	return cmd
 }

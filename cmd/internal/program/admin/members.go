@@ -14,9 +14,9 @@ import (
 func newClusterMembers() *cobra.Command {
 	var members membersResult
 	return newView("members", "Show the members of a cluster, and which of them vote",
-		`Show the members of a cluster, as the node that answers knows them, and
-the nodes that wait to become members. It works without a leader too.
-The exit code is 1 when the cluster takes no writes.`, &members, &members.Verdict)
+		`Show the members of a cluster, as the node that answers knows them, and the nodes that
+wait to become members. It works without a leader too. The exit code is 1 if the
+cluster cannot accept writes.`, &members, &members.Verdict)
 }
 
 // membersResult is printed as JSON in the form of cluster.Members.

@@ -11,13 +11,14 @@ import (
 
 func newClusterPrefer() *cobra.Command {
 	var none bool
-	cmd := newChange(cli.Connection{}, "prefer [ZONE]", "Keep the leader in one zone", `Keep the leader in a zone (serve --zone) while a voter there is healthy and up to date.
-After a failure any voter may be elected, and hands over later. The cluster stores the
-preference. The command is refused if no member that may vote is in the zone.`, func(args []string) []any {
+	cmd := newChange(cli.Connection{}, "prefer [ZONE]", "Keep the leader in one zone", `Keep the leader in a zone (serve --zone) while a voter there is healthy and up to
+date. After a failure any voter may be elected, and later transfers the leadership to
+that zone. The cluster stores the preference. The command is refused if no member that
+may vote is in the zone.`, func(args []string) []any {
 		return []any{"PREFER", strings.Join(args, "")}
 	})
 	cmd.ValidArgsFunction = cobra.NoFileCompletions
-	cmd.Flags().BoolVar(&none, "none", false, "prefer no zone any more")
+	cmd.Flags().BoolVar(&none, "none", false, "remove the preference")
 	cmd.PreRunE = func(_ *cobra.Command, args []string) error {
 		switch {
 		case none == (len(args) > 0), !none && args[0] == "":

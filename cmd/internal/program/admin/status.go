@@ -19,9 +19,9 @@ import (
 func newClusterStatus() *cobra.Command {
 	var status statusResult
 	return newView("status", "Show every node of a cluster",
-		`Show every node of a cluster as the node that answers sees it. A node that cannot
-be reached is listed as such. It works without a leader too. The exit code is 1 when the
-cluster takes no writes.`, &status, &status.Verdict)
+		`Show every node of a cluster as the node that answers sees it. A node that cannot be
+reached is listed as such. It works without a leader too. The exit code is 1 if the
+cluster cannot accept writes.`, &status, &status.Verdict)
 }
 
 // statusResult is printed as JSON in the form of cluster.ClusterStatus. Tools depend on it.

@@ -17,8 +17,8 @@ func NewDel() *cobra.Command {
 	c := cli.Connection{OnKeys: true}
 	var revision ifRevision
 	prefix := false
-	cmd := c.Command(false, "del KEY...", "Delete keys", `Delete keys and print how many of them existed. If none did, the exit code is 1.
-With --prefix, up to 100,000 keys are deleted in one step, and more in several.`,
+	cmd := c.Command(false, "del KEY...", "Delete keys", `Delete keys and print how many of them existed. If none did, the exit code is 1. With
+--prefix, up to 100,000 keys are deleted atomically; more keys are deleted in batches.`,
 		func(cmd *cobra.Command, sdk *client.Client, args []string) error {
 			remove := sdk.Delete
 			switch {
@@ -58,7 +58,7 @@ With --prefix, up to 100,000 keys are deleted in one step, and more in several.`
 func deletePrefixes(ctx context.Context, sdk *client.Client, prefixes []string) (total int64, err error) {
 	const most = 100_000 // the limit of DELPREFIX
 	if slices.Contains(prefixes, "") {
-		return 0, errors.New("a prefix is empty, so nothing was deleted: FLUSHALL deletes all keys")
+		return 0, errors.New("a prefix is empty, so nothing was deleted: FLUSHDB deletes all keys of a database")
 	}
 	for _, prefix := range prefixes {
 		for n := int64(1); n > 0; total += n {

@@ -24,9 +24,9 @@ func NewGet() *cobra.Command {
 		`Print the value of a key to stdout, exactly as it is; only a terminal gets a
 newline after it. A key that does not exist is an error (exit code 1).
 
-A collection has a line for each member, with tabs between a field and its value,
-a member and its score, or an id and its fields. Each thousand members are read
-at a moment of their own.
+A collection has a line for each member, with tabs between a field and its value, a
+member and its score, or an id and its fields. Members are read in pages of a
+thousand, and each page is a separate snapshot.
 
 JSON is one object as in "raftcask list", or one for each member, with "type".`,
 		func(cmd *cobra.Command, sdk *client.Client, args []string) error {

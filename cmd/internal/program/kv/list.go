@@ -29,9 +29,9 @@ func NewList() *cobra.Command {
 		`List the keys that begin with a prefix, in order, one on each line. Text that a
 terminal could misread is quoted. JSON has one object for each line, with "key",
 "value" and "revision"; bytes that are not UTF-8 are in "key_base64" and
-"value_base64" instead. Each thousand keys are read at a moment of their own,
-unless you give --exact. With --values, a collection shows its type and length;
-"raftcask get" prints its members.`,
+"value_base64" instead. Keys are read in pages of a thousand, and each page is a
+separate snapshot, unless you give --exact. With --values, a collection shows its type
+and length; "raftcask get" prints its members.`,
 		func(cmd *cobra.Command, sdk *client.Client, args []string) error {
 			o.NoValues = !values
 			out := bufio.NewWriter(cmd.OutOrStdout())
@@ -66,7 +66,7 @@ unless you give --exact. With --values, a collection shows its type and length;
 		})
 	cmd.ValidArgsFunction = completeKeys(&c)
 	cmd.Flags().BoolVar(&values, "values", false, "print the values too")
-	cmd.Flags().BoolVar(&exact, "exact", false, "list all keys as they were at one moment; they must fit into memory")
+	cmd.Flags().BoolVar(&exact, "exact", false, "list all keys as one consistent snapshot; they must fit into memory")
 	cmd.Flags().StringVar(&o.Separator, "separator", "", "show keys that have this `text` after the prefix as one folder")
 	return cmd
 }

@@ -1,5 +1,8 @@
 // Package executor keeps the names that releases 0.2 and 0.3 offered under this path.
 //
+// This package is a part of the server, and is not meant for applications. They use the packages
+// client, bitcask and node.
+//
 // Deprecated: Run "raftcask serve", and reach the node through package client.
 package executor
 
@@ -112,6 +115,8 @@ func (g group) AwaitLong(context.Context, uint64) bool { return true }
 
 type untimedTx struct{ command.WholeTx }
 
+func (t untimedTx) Unwrap() command.Tx { return t.WholeTx }
+
 func (untimedTx) Attempt(fn func()) cluster.AttemptResult {
 	fn()
 	return cluster.AttemptResult{}
@@ -129,6 +134,8 @@ type readTx struct {
 	command.WholeTx
 	tx ReadTx
 }
+
+func (r readTx) Unwrap() command.Tx { return r.WholeTx }
 
 func (r readTx) GetUpTo(key []byte, maxBytes int) (value []byte, m command.Meta, ok bool, err error) {
 	return r.tx.GetUpTo(key, maxBytes)

@@ -105,15 +105,18 @@ env:
   {{- end }}
 {{- end }}
 
-{{/* The volume with the secrets, for (list $ isNode). Jobs get only what a client needs. */}}
+{{/* The volume with the secrets, for (list $ isNode) or (list $ isNode "optional"). Jobs get only what a client needs. */}}
 {{- define "raftcask.credentials" -}}
-{{- $root := first . }}{{ $node := last . -}}
+{{- $root := first . }}{{ $node := index . 1 }}{{ $optional := eq (len .) 3 -}}
 - name: credentials
   projected:
     defaultMode: 288 # 0440
     sources:
       - secret:
           name: {{ $root.Values.secretName | default (include "raftcask.name" $root) | quote }}
+          {{- if $optional }}
+          optional: true
+          {{- end }}
           items:
             - {key: password, path: password}
             {{- if $node }}
@@ -122,6 +125,9 @@ env:
       {{- with $root.Values.tls.secretName }}
       - secret:
           name: {{ quote . }}
+          {{- if $optional }}
+          optional: true
+          {{- end }}
           items:
             - {key: ca.crt, path: ca.crt}
             {{- if $node }}

@@ -19,7 +19,8 @@ metadata:
 
 {{/*
 A hook's Job, for (dict "root" "name" "on" "weight" "args"), with "account" or "claim". A Job that
-cannot start gives up, because it must not act long after Helm has.
+cannot start gives up, because it must not act long after Helm has. The Secrets are optional,
+because Argo CD runs hooks before it makes them.
 */}}
 {{- define "raftcask.hookJob" -}}
 apiVersion: batch/v1
@@ -51,7 +52,7 @@ spec:
             - {name: claim, mountPath: /data}
             {{- end }}
       volumes:
-        {{- include "raftcask.credentials" (list .root false) | nindent 8 }}
+        {{- include "raftcask.credentials" (list .root false "optional") | nindent 8 }}
         {{- with get . "claim" }}
         - name: claim
           persistentVolumeClaim:

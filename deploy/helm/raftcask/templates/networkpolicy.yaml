@@ -17,7 +17,7 @@ spec:
         - podSelector:
             matchLabels:
               {{- include "raftcask.nodeLabels" . | nindent 14 }}
-    - ports: [{port: resp}, {port: http}{{ if (.Values.etcd).enabled }}, {port: etcd}{{ end }}]
+    - ports: [{port: resp}, {port: http}{{ if (.Values.etcd).enabled }}, {port: etcd}{{ end }}{{ if (.Values.sentinel).enabled }}, {port: sentinel}{{ end }}]
       from:
         - podSelector: # the chart's jobs
             matchLabels:

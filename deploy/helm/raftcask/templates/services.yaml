@@ -20,6 +20,9 @@ spec:
     {{- if (.Values.etcd).enabled }}
     - {name: etcd, port: 2379, targetPort: etcd}
     {{- end }}
+    {{- if (.Values.sentinel).enabled }}
+    - {name: sentinel, port: 26379, targetPort: sentinel}
+    {{- end }}
 ---
 # Gives each node its name.
 apiVersion: v1
@@ -37,6 +40,9 @@ spec:
   ports:
     - {name: resp, port: 7379, targetPort: resp}
     - {name: http, port: 8379, targetPort: http}
+    {{- if (.Values.sentinel).enabled }}
+    - {name: sentinel, port: 26379, targetPort: sentinel}
+    {{- end }}
     {{- if (.Values.etcd).enabled }}
     - {name: etcd, port: 2379, targetPort: etcd}
     {{- end }}

@@ -108,6 +108,12 @@ spec:
             - --http-advertise=$(POD_NAME).{{ $domain }}:8379
             - --peer-advertise=[$(POD_IP)]:9379
             - --gossip-advertise=[$(POD_IP)]:10379
+            {{- if (.Values.sentinel).enabled }}
+            - --sentinel-addr=:26379
+            {{- end }}
+            {{- if ne ((.Values.sentinel).name | default "mymaster") "mymaster" }}
+            - {{ printf "--sentinel-name=%s" .Values.sentinel.name | quote }}
+            {{- end }}
             {{- if (.Values.etcd).enabled }}
             - --etcd-addr=:2379
             - --etcd-advertise=$(POD_NAME).{{ $domain }}:2379
@@ -124,6 +130,9 @@ spec:
             - {name: http, containerPort: 8379}
             {{- if (.Values.etcd).enabled }}
             - {name: etcd, containerPort: 2379}
+            {{- end }}
+            {{- if (.Values.sentinel).enabled }}
+            - {name: sentinel, containerPort: 26379}
             {{- end }}
             - {name: peer, containerPort: 9379}
             - {name: gossip, containerPort: 10379}

@@ -68,6 +68,7 @@ var checks = []struct {
 	{"settings", true, (*exam).settings},
 	{"clocks", true, (*exam).clocks},
 	{"syncs", true, (*exam).syncs},
+	{"reads", true, (*exam).reads},
 	{"disk", true, (*exam).disk},
 	{"memory", true, (*exam).memory},
 	{"files", true, (*exam).files},

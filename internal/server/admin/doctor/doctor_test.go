@@ -101,7 +101,7 @@ func TestFindings(t *testing.T) {
 			"note versions [] the feature level is 0 of 1, so newer commands are refused: it is held back by n2",
 		}},
 		{"only old members", all(old), []string{
-			"unknown nodes [n1 n2 n3]", "unknown elections", "unknown settings", "unknown clocks", "unknown syncs", "unknown disk", "unknown memory",
+			"unknown nodes [n1 n2 n3]", "unknown elections", "unknown settings", "unknown clocks", "unknown syncs", "unknown reads", "unknown disk", "unknown memory",
 			"unknown files", "unknown clients", "unknown certificates", "unknown security", "unknown backup",
 		}},
 		{"settings", n2(func(n *node) { n.Vitals.Settings["voters"] = "3" }), []string{"action settings [] --voters is 3 on n2; 5 on n1, n3"}},
@@ -111,6 +111,8 @@ func TestFindings(t *testing.T) {
 		{"a slow answer", func(v *Answer) { v.Answered = now.Add(time.Minute) }, nil},
 		{"slow syncs", n2(func(n *node) { n.Vitals.Recent.SlowSyncs = 11 }), []string{"action syncs [n2] 11 of the last 1000 syncs took more than 100ms"}},
 		{"one slow sync", n2(func(n *node) { n.Vitals.Recent = vitals.Events{Syncs: 5, SlowSyncs: 1} }), nil},
+		{"slow reads", n2(func(n *node) { n.Vitals.Recent = vitals.Events{DiskWaits: 20, DiskWaitSeconds: 2} }), []string{"action reads [n2] 20 reads waited for the disk in the last minutes, 100.0 ms on average"}},
+		{"many quick reads", n2(func(n *node) { n.Vitals.Recent = vitals.Events{DiskWaits: 1e6, DiskWaitSeconds: 2000} }), nil},
 		{"little room", n2(func(n *node) { n.Vitals.Disk.Used = 95 * gib }), []string{"action disk [n2] 5.0 GiB of 100 GiB free"}},
 		{"a small disk", n2(func(n *node) { n.Vitals.Disk = vitals.Use{Limit: gib / 4} }), []string{"action disk [n2] 256 MiB of 256 MiB free, less than two segments"}},
 		{"memory", n2(func(n *node) { n.Vitals.Memory.Used = 9 * gib }), []string{"action memory [n2] 9.0 GiB of 10.0 GiB"}},

@@ -20,6 +20,9 @@ const (
 	maxDiskPercent = 90
 	maxUsePercent  = 80 // of memory, files and clients
 	expiryWarning  = 14 * day
+	// A disk is too slow if minDiskWaits reads or more have waited slowDiskWait on average.
+	minDiskWaits = 10
+	slowDiskWait = 50 * time.Millisecond
 )
 
 func (e *exam) clocks() string {
@@ -57,6 +60,22 @@ func (e *exam) syncs() string {
 		return "none in the last minutes"
 	}
 	return fmt.Sprintf("%.1f ms on average (slowest: %s)", mean*1000, slowest.ID)
+}
+
+func (e *exam) reads() string {
+	describe := func(r vitals.Events) string {
+		return fmt.Sprintf("%s waited for the disk in the last minutes, %.1f ms on average", plural(r.DiskWaits, "read"), 1000*r.DiskWaitSeconds/float64(r.DiskWaits))
+	}
+	for _, n := range e.measured {
+		if r := n.Vitals.Recent; r.DiskWaits >= minDiskWaits && r.DiskWaitSeconds > float64(r.DiskWaits)*slowDiskWait.Seconds() {
+			e.add(Action, n.ID, describe(r), "Give the node more memory for the page cache, or a volume with more IOPS.")
+		}
+	}
+	coldest, waits := highest(e, func(v *vitals.Vitals) uint64 { return v.Recent.DiskWaits })
+	if waits == 0 {
+		return "no waits for the disk in the last minutes"
+	}
+	return describe(coldest.Vitals.Recent) + " (most: " + coldest.ID + ")"
 }
 
 // highest returns the node with the highest value, and that value.
@@ -103,6 +122,9 @@ func (e *exam) limit(use func(*vitals.Vitals) vitals.Use, describe func(vitals.U
 
 func (e *exam) memory() string {
 	for _, n := range e.measured {
+		if problem, remedy := n.Vitals.MemoryShortage(); problem != "" {
+			e.add(Action, n.ID, problem, remedy)
+		}
 		if problem, remedy := n.Memory.Warning(n.Role); problem != "" {
 			e.add(Action, n.ID, problem, remedy)
 		}

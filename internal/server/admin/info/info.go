@@ -156,7 +156,7 @@ func (s *Reporter) serverSection() describe.Section {
 func (s *Reporter) memorySection(keydirBytes, orderBytes int64, trash int) describe.Section {
 	heap, index := machine.HeapBytes(), s.Node.Group().Memory()
 	used := heap + keydirBytes + orderBytes
-	resident, peak := machine.ResidentBytes()
+	resident, peak := machine.OwnBytes()
 	libraries, functions := s.Libraries()
 	return section("Memory",
 		"used_memory", strconv.FormatInt(used, 10), "used_memory_human", human(used),

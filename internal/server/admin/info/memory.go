@@ -14,10 +14,14 @@ func (s *Reporter) Memory(ctx context.Context, name string) command.Reply {
 	status := s.Node.Status(ctx)
 	stats, index, clients := s.Node.Group().Store().Stats(), s.Node.Group().Memory(), s.Port.Stats().Memory
 	used := machine.HeapBytes() + stats.KeydirBytes + stats.OrderBytes
-	resident, peak := machine.ResidentBytes()
+	resident, peak := machine.OwnBytes()
 	if name == "memory|doctor" {
 		verdict := "No problem with the memory is known."
-		if problem, remedy := index.Warning(status.Role); problem != "" {
+		problem, remedy := index.Warning(status.Role)
+		if problem == "" {
+			problem, remedy = status.Vitals.MemoryShortage()
+		}
+		if problem != "" {
 			verdict = "Warning: " + problem + ". " + remedy
 		}
 		return command.Verbatim(fmt.Sprintf("%s\nThe process takes %s, of which the keys take %s and the clients %s. Values are on disk.\n"+

@@ -12,10 +12,6 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// masterName is the name under which clients of Redis Sentinel ask for the leader. Their manuals
-// use this name.
-const masterName = "mymaster"
-
 // leaderAnswersLate is how long a leader waits before it tells a client who leads, so that another
 // node answers first. Some clients ask all Sentinels and stay with the first one that answers. If
 // that Sentinel is the leader and fails, go-redis needs four seconds to switch to another Sentinel.
@@ -32,9 +28,11 @@ func (s *Finder) Sentinel(ctx context.Context, call command.Call) command.Reply 
 		return command.BulkString(hexID(s.Node.ID()))
 	case "masters":
 	default:
-		if string(call.Args[2]) == masterName {
+		if string(call.Args[2]) == s.MasterName {
 			break
 		}
+		s.Log.Warn("a client of Sentinel asks for an unknown master: change the name in the client, or set --sentinel-name on all nodes",
+			"asked", command.Quote(call.Args[2]), "sentinel_name", s.MasterName)
 		if sub == "get-master-addr-by-name" {
 			return command.NilArray()
 		}
@@ -47,12 +45,12 @@ func (s *Finder) Sentinel(ctx context.Context, call command.Call) command.Reply 
 		}
 		return command.NoLeader()
 	}
-	master := nodes[0]
+	master, others := nodes[0], s.otherSentinels(ctx, nodes)
 	switch sub {
 	case "masters":
-		return command.Array(s.describeMaster(nodes, ok))
+		return command.Array(s.describeMaster(nodes, len(others), ok))
 	case "master":
-		return s.describeMaster(nodes, ok)
+		return s.describeMaster(nodes, len(others), ok)
 	case "get-master-addr-by-name":
 		if !ok {
 			return command.NilArray() // clients then ask another Sentinel
@@ -64,7 +62,7 @@ func (s *Finder) Sentinel(ctx context.Context, call command.Call) command.Reply 
 	case "ckquorum":
 		return quorum(nodes, ok)
 	case "sentinels":
-		return s.describeSentinels(nodes)
+		return describeSentinels(others)
 	}
 	return describeReplicas(master, nodes[1:], ok)
 }
@@ -83,20 +81,13 @@ func quorum(nodes []Node, ok bool) command.Reply {
 	return command.Simple(fmt.Sprintf("OK %d usable Sentinels. Quorum and failover authorization can be reached", usable))
 }
 
-// switchMessage returns the text of a +switch-master message.
-func switchMessage(from, to string) string {
-	oldHost, oldPort := SplitAddr(from)
-	newHost, newPort := SplitAddr(to)
-	return fmt.Sprintf("%s %s %d %s %d", masterName, oldHost, oldPort, newHost, newPort)
-}
-
 // describeMaster, describeReplicas and describeSentinels return all fields that Redis has. Fields
 // without a meaning here have the values of an idle Redis.
-func (s *Finder) describeMaster(nodes []Node, ok bool) command.Reply {
-	return describeNode(nodes[0], masterName, "master", ok,
+func (s *Finder) describeMaster(nodes []Node, otherSentinels int, ok bool) command.Reply {
+	return describeNode(nodes[0], s.MasterName, "master", ok,
 		"info-refresh", "0", "role-reported", "master", "role-reported-time", "0",
 		"config-epoch", strconv.FormatUint(s.term(), 10),
-		"num-slaves", strconv.Itoa(len(nodes)-1), "num-other-sentinels", strconv.Itoa(len(nodes)-1),
+		"num-slaves", strconv.Itoa(len(nodes)-1), "num-other-sentinels", strconv.Itoa(otherSentinels),
 		"quorum", strconv.Itoa(len(nodes)/2+1), "failover-timeout", "180000", "parallel-syncs", "1")
 }
 
@@ -116,13 +107,11 @@ func describeReplicas(master Node, replicas []Node, ok bool) command.Reply {
 	return command.Array(list...)
 }
 
-func (s *Finder) describeSentinels(nodes []Node) command.Reply {
+func describeSentinels(nodes []Node) command.Reply {
 	var list []command.Reply
 	for _, p := range nodes {
-		if p.ID != hexID(s.Node.ID()) {
-			list = append(list, describeNode(p, p.ID, "sentinel", p.Alive,
-				"last-hello-message", "0", "voted-leader", "?", "voted-leader-epoch", "0"))
-		}
+		list = append(list, describeNode(p, p.ID, "sentinel", p.Alive,
+			"last-hello-message", "0", "voted-leader", "?", "voted-leader-epoch", "0"))
 	}
 	return command.Array(list...)
 }
@@ -142,7 +131,7 @@ func describeNode(p Node, name, kind string, up bool, more ...string) command.Re
 		}
 		fields = append(fields, "s-down-time", "0")
 	}
-	fields = append(append(fields, "down-after-milliseconds", "1000"), more...)
+	fields = append(append(fields, "down-after-milliseconds", fmt.Sprint(downAfter.Milliseconds())), more...)
 	pairs := make([]command.Reply, len(fields))
 	for i, field := range fields {
 		pairs[i] = command.BulkString(field)

@@ -7,8 +7,10 @@ import (
 	"context"
 	"crypto/sha1"
 	"encoding/hex"
+	"log/slog"
 	"net"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftcask/raftcask/cluster"
@@ -21,19 +23,21 @@ import (
 // For a while, the followers still believe that the dead node leads. So these commands first find a
 // leader that answers.
 
-const (
-	// findPause is the pause between two attempts to find a leader.
-	findPause = 30 * time.Millisecond
-	// announceEvery is how often a node checks whether subscribers must be told about another
-	// leader.
-	announceEvery = 50 * time.Millisecond
-)
+// findPause is the pause between two attempts to find a leader.
+const findPause = 30 * time.Millisecond
 
 // Finder finds the nodes of a cluster.
 type Finder struct {
 	Node     *cluster.Node
 	GroupID  uint32
 	PeerAddr string // of this node, as advertised
+
+	MasterName   string       // under which clients of Sentinel ask for the leader
+	SentinelAddr string       // of this node's Sentinel port, as advertised; empty if it has none
+	Log          *slog.Logger // must limit its lines, because any client can cause one
+
+	sentinelAddrs atomic.Pointer[map[string]string] // by Node.ID; see NoteSentinels
+	watched       atomic.Pointer[watched]           // nil until Announce has seen a leader
 }
 
 // Node is a node as clients of Redis Cluster and Sentinel see it.
@@ -67,6 +71,15 @@ func (s *Finder) Nodes(ctx context.Context) (list []Node, ok bool) {
 	if !ok {
 		leader, _, _, _ = s.Node.Group().Leader()
 	}
+	if w := s.watched.Load(); w != nil && leader == "" && dispatch.AtSentinel(ctx) {
+		leader = w.leader // a Sentinel goes on describing a master that is down
+	}
+	list = s.members(leader, ok)
+	return list, ok && len(list) > 0 && list[0].Leads
+}
+
+// members is Nodes for a given leader. It asks no other node.
+func (s *Finder) members(leader string, leaderAlive bool) (list []Node) {
 	for _, m := range s.Node.Places() {
 		host, port := SplitAddr(m.RespAddr)
 		_, peerPort := SplitAddr(m.PeerAddr)
@@ -75,13 +88,13 @@ func (s *Finder) Nodes(ctx context.Context) (list []Node, ok bool) {
 			Leads: m.RaftID == leader, Alive: m.Alive,
 		}
 		if p.Leads {
-			p.Alive = ok
+			p.Alive = leaderAlive
 			list = append([]Node{p}, list...)
 		} else {
 			list = append(list, p)
 		}
 	}
-	return list, ok && len(list) > 0 && list[0].Leads
+	return list
 }
 
 // hexID converts an id to the form that Redis uses.
@@ -137,21 +150,6 @@ func (s *Finder) LeaderElsewhere(ctx context.Context) (addr string, elsewhere bo
 	}
 	id, addr, ok := s.findLeader(ctx)
 	return addr, ok && id != s.Node.ID()
-}
-
-// AnnounceLeaders tells subscribers when another node leads, as Sentinel does after a failover.
-func (s *Finder) AnnounceLeaders(ctx context.Context, announce func(channel, message string)) {
-	var last string
-	for wait.Tick(ctx, announceEvery) {
-		_, _, addr, ok := s.Node.Group().Leader()
-		if !ok || addr == "" || addr == last {
-			continue
-		}
-		if last != "" {
-			announce("+switch-master", switchMessage(last, addr))
-		}
-		last = addr
-	}
 }
 
 // SplitAddr splits a valid address. For an empty one, it returns "" and 0.

@@ -26,6 +26,7 @@ const (
 // a node that is down.
 type View struct {
 	latest   atomic.Pointer[cluster.ClusterStatus]
+	began    time.Time
 	fitness  fitness
 	observer atomic.Pointer[func(time.Time, *cluster.ClusterStatus)]
 
@@ -39,7 +40,7 @@ type View struct {
 // Watch observes the cluster until Close. The parameter name is this node's name.
 func Watch(node *cluster.Node, log *slog.Logger, name string) *View {
 	news := newNews(log, name)
-	v := &View{fitness: fitness{self: node.ID()}, answered: make(map[string]time.Time)}
+	v := &View{began: time.Now(), fitness: fitness{self: node.ID()}, answered: make(map[string]time.Time)}
 	v.latest.Store(&cluster.ClusterStatus{})
 	ctx, cancel := context.WithCancel(context.Background())
 	v.cancel = cancel
@@ -126,6 +127,14 @@ func (v *View) Fit(now time.Time) error { return v.fitness.check(now) }
 func (v *View) OutOfTouch(now time.Time) bool {
 	latest := v.fitness.latest.Load()
 	return latest == nil || now.Sub(latest.at) > heardLimit
+}
+
+// LeaderSeen returns when a leader has last answered this node, or else when the view has begun.
+func LeaderSeen(v *View) time.Time {
+	if latest := v.fitness.latest.Load(); latest != nil {
+		return latest.at
+	}
+	return v.began
 }
 
 // Close stops the view, and waits until it has stopped.

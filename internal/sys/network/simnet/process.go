@@ -6,9 +6,9 @@ import (
 	"net/netip"
 	"os"
 	"slices"
-	"syscall"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/sys/native"
 	"github.com/raftcask/raftcask/internal/sys/network"
 )
 
@@ -94,11 +94,11 @@ func (p *Process) bindLocked(addr string, taken func(port uint16) bool) (netip.A
 	case p.dead:
 		return want, net.ErrClosed
 	case want.Addr() != p.addr && !want.Addr().IsUnspecified():
-		return want, os.NewSyscallError("bind", syscall.EADDRNOTAVAIL)
+		return want, os.NewSyscallError("bind", native.ErrForeignAddr)
 	case want.Port() == 0:
 		return p.freePortLocked(), nil
 	case taken(want.Port()):
-		return want, os.NewSyscallError("bind", syscall.EADDRINUSE)
+		return want, os.NewSyscallError("bind", native.ErrAddrInUse)
 	}
 	return netip.AddrPortFrom(p.addr, want.Port()), nil
 }

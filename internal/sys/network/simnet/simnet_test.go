@@ -13,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/sys/native"
 )
 
 var here, there = netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")
@@ -87,7 +89,7 @@ func TestKilledProcessClosesAndRefuses(t *testing.T) {
 	withPair(t, func(t *testing.T, p *pair) {
 		p.server.Kill()
 		want(t, "read", read(p.near, time.Second), io.EOF)
-		want(t, "dial", dial(p.client), syscall.ECONNREFUSED)
+		want(t, "dial", dial(p.client), native.ErrRefused)
 		_, err := p.near.Write([]byte("a"))
 		want(t, "first write", err, nil)
 		_, err = p.near.Write([]byte("b"))
@@ -101,7 +103,7 @@ func TestComputerWithoutPowerIsSilentUntilItStarts(t *testing.T) {
 		want(t, "read", read(p.near, time.Minute), os.ErrDeadlineExceeded)
 		want(t, "dial", dial(p.client), context.DeadlineExceeded)
 		p.Start(there)
-		want(t, "read after the start", read(p.near, time.Minute), syscall.ECONNRESET)
+		want(t, "read after the start", read(p.near, time.Minute), native.ErrReset)
 	})
 }
 
@@ -111,7 +113,7 @@ func TestRebootedComputerResetsAnOldConnectionAtItsFirstWrite(t *testing.T) {
 		p.Start(there)
 		_, err := p.near.Write([]byte("a"))
 		want(t, "write", err, nil)
-		want(t, "read", read(p.near, 10*time.Millisecond), syscall.ECONNRESET)
+		want(t, "read", read(p.near, 10*time.Millisecond), native.ErrReset)
 	})
 }
 
@@ -125,8 +127,8 @@ func TestKeepAliveEndsAnIdleConnection(t *testing.T) {
 func TestFirewallResetsAndRefuses(t *testing.T) {
 	withPair(t, func(t *testing.T, p *pair) {
 		heal := p.Refuse(here, there)
-		want(t, "read", read(p.far, time.Second), syscall.ECONNRESET)
-		want(t, "dial", dial(p.client), syscall.ECONNREFUSED)
+		want(t, "read", read(p.far, time.Second), native.ErrReset)
+		want(t, "dial", dial(p.client), native.ErrRefused)
 		heal()
 		want(t, "dial afterwards", dial(p.client), nil)
 	})
@@ -185,7 +187,7 @@ func TestNameNeedsItsServerAndLeavesItsOldAddress(t *testing.T) {
 		want(t, "its address", err, nil)
 		heal()
 		p.Name("there.test", there)
-		want(t, "the old connection", read(first, time.Second), syscall.ECONNRESET)
+		want(t, "the old connection", read(first, time.Second), native.ErrReset)
 		_, err = dialAt(first.RemoteAddr().String())
 		want(t, "the old address", err, context.DeadlineExceeded)
 		_, err = dialAt("there.test:7")

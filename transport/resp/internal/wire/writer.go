@@ -349,6 +349,9 @@ func (w *Writer) Reply(r *command.Reply, proto int) {
 	w.flushLong()
 }
 
+// BeginArray announces an array of n elements, which the caller renders itself.
+func (w *Writer) BeginArray(n int) { w.buf = appendNumber(w.buf, '*', int64(n)) }
+
 func (w *Writer) elements(r *command.Reply, mark byte, n, proto int) {
 	w.buf = appendNumber(w.buf, mark, int64(n))
 	elems := r.Elems()

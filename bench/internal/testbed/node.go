@@ -1,0 +1,89 @@
+package testbed
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/raftcask/raftcask/internal/rig"
+)
+
+// Node is one server of a cluster.
+type Node struct {
+	*rig.Process // Start replaces it
+
+	ID, Dir string
+	// RespAddr serves the Redis protocol, and EtcdAddr etcd's API. Only raftcask has both.
+	RespAddr, EtcdAddr string
+
+	port         int
+	httpAddr     string
+	peer, gossip string // the advertised addresses
+	command      []string
+	wrapped      bool
+	pid          atomic.Int64 // for the goroutines of the proxies
+}
+
+// Start runs a node that has ended again. It does not wait until the node is ready.
+func (n *Node) Start() error {
+	if err := os.MkdirAll(n.Dir, 0o700); err != nil {
+		return err
+	}
+	cmd := exec.Command(n.command[0], n.command[1:]...)
+	// If the benchmark dies, only SIGKILL ends a frozen node. A wrapper could not pass it on.
+	if !n.wrapped {
+		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	}
+	p, err := rig.StartLogged(cmd, n.Dir+".log")
+	if err != nil {
+		return err
+	}
+	n.Process = p
+	n.pid.Store(int64(p.PID()))
+	return nil
+}
+
+// Addr returns EtcdAddr for etcd, and RespAddr for the other systems.
+func (n *Node) Addr() string { return cmp.Or(n.RespAddr, n.EtcdAddr) }
+
+// Get returns a page of the node's HTTP server.
+func (n *Node) Get(path string) (string, error) {
+	client := http.Client{Timeout: 10 * time.Second}
+	response, err := client.Get("http://" + n.httpAddr + path)
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = response.Body.Close() }() // it was only read
+	body, err := io.ReadAll(response.Body)
+	if response.StatusCode != http.StatusOK {
+		return "", fmt.Errorf("%s of %s: %s", path, n.ID, body)
+	}
+	return string(body), err
+}
+
+// wantFree fails if a port for clients is taken. Otherwise a node that cannot listen would seem
+// ready, and the benchmark would write to somebody else's server.
+func (n *Node) wantFree() error {
+	for _, addr := range []string{n.RespAddr, n.EtcdAddr, n.httpAddr} {
+		if addr == "" {
+			continue
+		}
+		l, err := net.Listen("tcp", addr)
+		if err != nil {
+			return fmt.Errorf("%w; choose other ports with -port", err)
+		}
+		if err := l.Close(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (n *Node) addr(kind int) string { return fmt.Sprint("127.0.0.1:", n.port+kind) }

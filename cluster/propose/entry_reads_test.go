@@ -1,0 +1,76 @@
+package propose
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/receipt"
+)
+
+type confirmingStore struct{ *bitcask.Store }
+
+func (confirmingStore) ConfirmTerm(uint64) bool { return true }
+
+func TestReadBesideAWriteThatFindsNoRoomGoesToTheNextLeader(t *testing.T) {
+	other, r := testProposer(t, nil)
+	p := New(r, confirmingStore{r.store}, other.opts)
+	p.Start()
+	t.Cleanup(func() { p.Shutdown(5 * time.Second) })
+	p.SetTerm(1)
+	if err := p.Pause(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	r.setHold(true)
+	write := do(p, put("k", "v"))
+	queued(t, p, 1)
+	read := doN(p, 2, func(tx *Tx, _ int) {
+		tx.noteRead()
+		tx.entry.closed = true // as a slow read does, which splits its request
+	})
+	queued(t, p, 2)
+	p.Resume()
+	r.awaitEntry()
+	r.release(bitcask.ErrNoSpace)
+	if err := <-write; !errors.Is(err, bitcask.ErrNoSpace) {
+		t.Errorf("the write got %v", err)
+	}
+	if err := <-read; !errors.Is(err, ErrNotLeader) || errors.Is(err, bitcask.ErrNoSpace) {
+		t.Errorf("the read got %v", err)
+	}
+}
+
+// Full disks cannot delete the receipts of earlier writes when these expire.
+func TestExpiredReceiptRefusesNoReadOnFullDisks(t *testing.T) {
+	r := newFakeRaft(t, time.Now)
+	slot, now := keyspace.NodeReceipts+"0123456789abcdef", r.store.Now()
+	r.applyNow(&entry{effects: []effect{
+		{key: slot, value: receipt.Receipt{Number: 1}.Encode(), expireAt: now + 1000},
+		{key: "session", value: []byte("v"), expireAt: now + 2000},
+	}})
+	scan := func(tx *Tx) {
+		ignore := func([]byte, command.Meta) {}
+		for cursor := tx.Scan(0, 1000, ignore); cursor != 0; {
+			cursor = tx.Scan(cursor, 1000, ignore)
+		}
+	}
+	for _, c := range []struct {
+		name    string
+		afterMs int64
+		read    func(tx *Tx)
+		refused bool
+	}{
+		{"a forwarded read", 1500, func(tx *Tx) { _, _, _ = tx.Receipt(receipt.Ticket{Key: []byte(slot), Number: 2}) }, false},
+		{"KEYS", 1500, scan, false},
+		{"KEYS after a client's key has expired", 2500, scan, true},
+	} {
+		request := newRequest(1, 0, time.Time{}, func(tx *Tx, _ int) { c.read(tx); tx.noteRead() })
+		request.evaluate(&Tx{store: confirmingStore{r.store}, overlay: newOverlay(1), entry: new(entry), now: now + c.afterMs, full: bitcask.Full}, 1<<20)
+		if refused := request.errs != nil; refused != c.refused {
+			t.Errorf("%s: errors %v, want a refusal: %t", c.name, request.errs, c.refused)
+		}
+	}
+}

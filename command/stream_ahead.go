@@ -1,0 +1,18 @@
+package command
+
+import "github.com/raftcask/raftcask/internal/data/tree"
+
+// readAhead follows the delivery of new entries to a group.
+func (g *group) readAhead(delivered int) {
+	items := g.stream.items
+	if !g.last.less(g.stream.last) || (*nodes)(items).ColdDisk() == nil {
+		return
+	}
+	position := g.read - int64(delivered)
+	if g.read == unknownCount {
+		position = g.stream.length - g.stream.entriesBefore(g.last)
+	}
+	items.ReadAhead(tree.Taking{Position: int(position), Count: delivered}, func() int {
+		return g.stream.rank(g.last.under([]byte(entriesPrefix)))
+	})
+}

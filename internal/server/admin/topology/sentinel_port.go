@@ -1,0 +1,98 @@
+package topology
+
+// This file has what only the Sentinel port shows: its ROLE and INFO, and the other such ports.
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/dispatch"
+)
+
+// NoteSentinels learns the Sentinel ports of the members from their reports. A node that does not
+// answer keeps its last address, as a Sentinel that is down stays in the list of the others.
+func (s *Finder) NoteSentinels(status *cluster.ClusterStatus) {
+	addrs := map[string]string{}
+	for i := range status.Nodes {
+		st := &status.Nodes[i]
+		id := hexID(st.RaftID)
+		if st.Vitals != nil {
+			addrs[id] = st.Vitals.SentinelAddr
+		} else {
+			addrs[id] = s.sentinelAddr(id)
+		}
+	}
+	s.sentinelAddrs.Store(&addrs)
+}
+
+func (s *Finder) sentinelAddr(id string) string {
+	if addrs := s.sentinelAddrs.Load(); addrs != nil {
+		return (*addrs)[id]
+	}
+	return ""
+}
+
+// otherSentinels returns the other nodes as Sentinels, on the kind of port that the client uses.
+func (s *Finder) otherSentinels(ctx context.Context, nodes []Node) []Node {
+	if dispatch.AtSentinel(ctx) {
+		return s.otherSentinelPorts(nodes)
+	}
+	self := hexID(s.Node.ID())
+	return slices.DeleteFunc(slices.Clone(nodes), func(p Node) bool { return p.ID == self })
+}
+
+func (s *Finder) otherSentinelPorts(nodes []Node) (others []Node) {
+	self := hexID(s.Node.ID())
+	for _, p := range nodes {
+		if addr := s.sentinelAddr(p.ID); addr != "" && p.ID != self {
+			p.Host, p.Port = SplitAddr(addr)
+			others = append(others, p)
+		}
+	}
+	return others
+}
+
+// SentinelRole answers ROLE on the Sentinel port.
+func (s *Finder) SentinelRole() command.Reply {
+	return command.Array(command.BulkString("sentinel"), command.Array(command.BulkString(s.MasterName)))
+}
+
+// SentinelInfo answers INFO on the Sentinel port, given the sections of the Redis port.
+func (s *Finder) SentinelInfo(args [][]byte, sections []describe.Section) command.Reply {
+	sections = slices.DeleteFunc(sections, func(section describe.Section) bool {
+		return !slices.Contains([]string{"Server", "Clients", "Stats", "CPU"}, section.Title)
+	})
+	_, port := SplitAddr(s.SentinelAddr)
+	own := map[string]string{"redis_mode": "sentinel", "run_id": hexID(s.Node.ID()), "tcp_port": strconv.Itoa(port)}
+	for _, section := range sections {
+		for i, line := range section.Lines {
+			if value, differs := own[line.Name]; differs {
+				section.Lines[i].Value = value
+			}
+		}
+	}
+	return describe.Info(args, append(sections, s.sentinelSection()))
+}
+
+func (s *Finder) sentinelSection() describe.Section {
+	lines := []describe.Param{
+		{Name: "sentinel_masters", Value: "0"}, {Name: "sentinel_tilt", Value: "0"},
+		{Name: "sentinel_tilt_since_seconds", Value: "-1"}, {Name: "sentinel_running_scripts", Value: "0"},
+		{Name: "sentinel_scripts_queue_length", Value: "0"}, {Name: "sentinel_simulate_failure_flags", Value: "0"},
+	}
+	if w := s.watched.Load(); w != nil {
+		status := "ok"
+		if !w.master.Alive {
+			status = "odown"
+		}
+		lines[0].Value = "1"
+		lines = append(lines, describe.Param{Name: "master0", Value: fmt.Sprintf("name=%s,status=%s,address=%s:%d,slaves=%d,sentinels=%d",
+			s.MasterName, status, w.master.Host, w.master.Port, len(w.replicas), len(w.sentinels)+1)})
+	}
+	return describe.Section{Title: "Sentinel", Lines: lines}
+}

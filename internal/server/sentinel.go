@@ -1,0 +1,55 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"time"
+
+	"github.com/raftcask/raftcask/internal/sys/network"
+)
+
+// DefaultSentinelName is the master's name in the manuals of Redis and of its libraries.
+const DefaultSentinelName = "mymaster"
+
+// Sentinel has the settings for clients of Redis Sentinel.
+type Sentinel struct {
+	// Address is that of the Sentinel port. With an empty Bind, the node has no such port.
+	Address
+	// Name is the master's name, on that port and on the Redis port. Default DefaultSentinelName.
+	Name string
+}
+
+func (c Sentinel) name() string { return cmp.Or(c.Name, DefaultSentinelName) }
+
+// listenSentinel opens the Sentinel port, if the node has one. Package resp serves it.
+func (s *Server) listenSentinel(ctx context.Context) error {
+	addr := s.cfg.sentinel.Bind
+	if addr == "" {
+		return nil
+	}
+	keepAlive := net.KeepAliveConfig{Enable: true, Idle: time.Minute, Interval: 20 * time.Second, Count: 3}
+	port, err := network.OrMachine(s.cfg.Host.Network, keepAlive).Listen(ctx, addr)
+	if err != nil {
+		return &portError{"Sentinel", "--sentinel-addr", addr, err}
+	}
+	s.sentinel = port
+	return nil
+}
+
+// advertiseSentinel determines where clients reach the Sentinel port. A port that listens on all
+// addresses gets the host of the Redis port.
+func (s *Server) advertiseSentinel() (err error) {
+	if s.sentinel == nil {
+		return nil
+	}
+	s.advertised.sentinel, err = s.cfg.sentinel.advertised(s.sentinel.Addr(), func() (string, error) {
+		host, _, err := net.SplitHostPort(s.advertised.resp)
+		return host, err
+	})
+	return err
+}
+
+// SentinelOf returns the settings of the Sentinel port. The field is not exported, because a
+// released package has an alias of Config.
+func SentinelOf(c *Config) *Sentinel { return &c.sentinel }

@@ -1,7 +1,0 @@
-//go:build simulation
-
-package world
-
-import "github.com/raftcask/raftcask/cmd/simulation"
-
-var commandLine = simulation.Run

@@ -1,0 +1,79 @@
+package software
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net"
+	"os/exec"
+	"slices"
+	"testing"
+
+	goredis "github.com/redis/go-redis/v9"
+)
+
+// sentinelPorts returns the address of the Sentinel port of each node.
+func sentinelPorts(t *testing.T, addrs []string) []string {
+	t.Helper()
+	ports, node := make([]string, len(addrs)), connect(t, addrs[0])
+	f := &fleet{t: t}
+	if err := f.poll(func(ctx context.Context) error {
+		var status struct {
+			Nodes []struct {
+				Addr   string `json:"resp_addr"`
+				Vitals struct {
+					Sentinel string `json:"sentinel_addr"`
+				}
+			}
+		}
+		text, err := node.Do(ctx, "RAFTCASK", "STATUS").Text()
+		if err := errors.Join(err, json.Unmarshal([]byte(text), &status)); err != nil {
+			return err
+		}
+		for _, n := range status.Nodes {
+			if i := slices.Index(addrs, n.Addr); i >= 0 {
+				ports[i] = n.Vitals.Sentinel
+			}
+		}
+		if slices.Contains(ports, "") {
+			return errors.New("a node has not told its Sentinel port: " + text)
+		}
+		return nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+	return ports
+}
+
+// TestSetUpsOfTheManualFindTheMaster runs the code of docs/clients.md, while the first Sentinel is
+// down.
+func TestSetUpsOfTheManualFindTheMaster(t *testing.T) {
+	t.Parallel()
+	addrs := startCluster(t)
+	leader, _ := findRoles(t, addrs)
+	ports := sentinelPorts(t, addrs)
+	ports[0] = closedAddr(t)
+	if err := leader.Do(t.Context(), "ACL", "SETUSER", "default", ">secret").Err(); err != nil {
+		t.Fatal(err)
+	}
+	reader := goredis.NewClient(&goredis.Options{Addr: addrs[0], Password: "secret"})
+	defer reader.Close()
+	for language, interpreter := range map[string]string{"Python": "/usr/bin/python3", "Ruby": "ruby", "PHP": "php"} {
+		cmd := exec.CommandContext(t.Context(), interpreter, printedSettings(t, "clients.md", language, ports))
+		cmd.Env = append(cmd.Environ(), "REDIS_PASSWORD=secret")
+		out, err := cmd.CombinedOutput()
+		if err := errors.Join(err, reader.GetDel(t.Context(), "visits").Err()); err != nil {
+			t.Errorf("%s: %v\n%s", language, err, out)
+		}
+	}
+}
+
+// closedAddr returns an address that refuses connections.
+func closedAddr(t *testing.T) string {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	return listener.Addr().String()
+}
