@@ -145,8 +145,8 @@ func (g *Guest) Dial(ctx context.Context) (net.Conn, error) {
 const initPause = 400 * time.Millisecond
 
 // Join may list only a minority of a living cluster, so a new node first waits whether that cluster
-// contacts it. Members look for a lost one about once a second. Off loopback, each silent machine
-// delays that by 2 s, and members of release 0.8 pause for up to 7.5 s.
+// contacts it. Members look for a lost one about once a second. Off loopback, silent machines
+// delay that by 2 s, and members of release 0.8 pause for up to 7.5 s.
 const (
 	listenOnLoopback = 3 * time.Second
 	listenOnNetwork  = 10 * time.Second

@@ -1,0 +1,75 @@
+package gossip
+
+import (
+	"fmt"
+	"net/netip"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftcask/raftcask/cluster/internal/clustertest"
+	"github.com/raftcask/raftcask/internal/sys/network/simnet"
+)
+
+func host(i byte) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, i}) }
+
+func gossipAddr(i byte) string { return netip.AddrPortFrom(host(i), 7946).String() }
+
+// runAt starts a node on host i of a simulated network.
+func runAt(t *testing.T, net *simnet.Net, i byte, self Member, seeds ...string) (g *Gossip, stop func()) {
+	t.Helper()
+	g = New(clustertest.Quiet(), NewBook(self.ID))
+	process := net.Start(host(i))
+	if err := g.Start(&Options{Bind: gossipAddr(i), Logger: clustertest.Quiet(), Network: process}, self, seeds); err != nil {
+		t.Fatal(err)
+	}
+	return g, func() {
+		if err := g.Close(); err != nil {
+			t.Error(err)
+		}
+		process.Kill()
+	}
+}
+
+// The clock is virtual. An embedded node listens for 3 s on loopback, and for 10 s elsewhere.
+func TestSeedWithoutItsVolumeIsFoundBeforeItFoundsASecondCluster(t *testing.T) {
+	for name, c := range map[string]struct {
+		removed bool
+		silent  byte // further seeds, whose machines do not answer
+		within  time.Duration
+	}{
+		"it has just stopped":    {within: 1500 * time.Millisecond},
+		"it was removed":         {removed: true, within: 1500 * time.Millisecond},
+		"other machines are off": {silent: 6, within: 3500 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				defer time.Sleep(time.Minute) // memberlist's goroutines outlast Close
+				net, seeds := simnet.New(1), []string{gossipAddr(1)}
+				for i := range c.silent {
+					net.Cut(host(2), host(10+i))
+					seeds = append(seeds, gossipAddr(10+i))
+				}
+				_, stop := runAt(t, net, 1, Member{ID: "seed", ClusterID: "c"})
+				defer func() { stop() }()
+				member, stopMember := runAt(t, net, 2, Member{ID: "member", ClusterID: "c"}, seeds...)
+				defer stopMember()
+				for round := range 10 {
+					time.Sleep(20 * time.Second)
+					stop()
+					if c.removed {
+						time.Sleep(time.Second)
+						member.book.Forget(nil)
+						time.Sleep(time.Minute)
+					}
+					var empty *Gossip
+					empty, stop = runAt(t, net, 1, Member{ID: fmt.Sprint("empty", round)})
+					time.Sleep(c.within)
+					if len(empty.book.InCluster()) == 0 {
+						t.Fatalf("round %d: the seed knows no cluster after %v", round, c.within)
+					}
+				}
+			})
+		})
+	}
+}
