@@ -34,18 +34,19 @@ func runAt(t *testing.T, net *simnet.Net, i byte, self Member, seeds ...string) 
 // The clock is virtual. An embedded node listens for 3 s on loopback, and for 10 s elsewhere.
 func TestSeedWithoutItsVolumeIsFoundBeforeItFoundsASecondCluster(t *testing.T) {
 	for name, c := range map[string]struct {
-		removed bool
-		silent  byte // further seeds, whose machines do not answer
+		removed time.Duration // how long ago the cluster has forgotten the seed, if it has
+		silent  byte          // further seeds, whose machines do not answer
 		within  time.Duration
 	}{
-		"it has just stopped":    {within: 1500 * time.Millisecond},
-		"it was removed":         {removed: true, within: 1500 * time.Millisecond},
-		"other machines are off": {silent: 6, within: 3500 * time.Millisecond},
+		"it has just stopped":     {within: 1500 * time.Millisecond},
+		"it was just removed":     {removed: time.Millisecond, within: 1500 * time.Millisecond},
+		"it was removed long ago": {removed: time.Minute, within: 1500 * time.Millisecond},
+		"other machines are off":  {silent: 6, within: 3500 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				defer time.Sleep(time.Minute) // memberlist's goroutines outlast Close
-				net, seeds := simnet.New(1), []string{gossipAddr(1)}
+				defer time.Sleep(time.Minute)                           // memberlist's goroutines outlast Close
+				net, seeds := simnet.New(1), []string{host(1).String()} // without a port, it is asked in each round, as a name is
 				for i := range c.silent {
 					net.Cut(host(2), host(10+i))
 					seeds = append(seeds, gossipAddr(10+i))
@@ -57,10 +58,9 @@ func TestSeedWithoutItsVolumeIsFoundBeforeItFoundsASecondCluster(t *testing.T) {
 				for round := range 10 {
 					time.Sleep(20 * time.Second)
 					stop()
-					if c.removed {
-						time.Sleep(time.Second)
+					if c.removed > 0 {
 						member.book.Forget(nil)
-						time.Sleep(time.Minute)
+						time.Sleep(c.removed)
 					}
 					var empty *Gossip
 					empty, stop = runAt(t, net, 1, Member{ID: fmt.Sprint("empty", round)})
@@ -72,4 +72,21 @@ func TestSeedWithoutItsVolumeIsFoundBeforeItFoundsASecondCluster(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSilentMachinesOfOneNameCostOneTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		defer time.Sleep(time.Minute) // memberlist's goroutines outlast Close
+		net := simnet.New(1)
+		_, stopSeed := runAt(t, net, 1, Member{ID: "seed"})
+		defer stopSeed()
+		g, stop := runAt(t, net, 2, Member{ID: "member"})
+		defer stop()
+		net.Cut(host(2), host(3))
+		net.Cut(host(2), host(4))
+		began := time.Now()
+		if err := g.Join([]string{gossipAddr(3), gossipAddr(4), gossipAddr(1)}); err != nil || time.Since(began) > tcpTimeout {
+			t.Errorf("after %v of virtual time: %v", time.Since(began), err)
+		}
+	})
 }
