@@ -119,10 +119,12 @@ func (s *Store) Merge(ctx context.Context) error {
 		var leftOut error
 		for old, more := s.visible.liveSegments(), true; more; {
 			var err error
+			merged := s.merges.count.Load()
 			more, err = s.merges.mergeDead(ctx, old)
 			if errors.Is(err, ErrNoSpace) {
 				full := err
 				more, err = s.merges.makeRoom(ctx, 0)
+				more = more || s.merges.count.Load() != merged // a background merge may have made the room
 				if !more {
 					err = full
 				}

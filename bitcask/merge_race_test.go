@@ -6,7 +6,9 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
@@ -169,4 +171,30 @@ func TestValueIsThereBeforeAndAfterACrashDuringItsReplacement(t *testing.T) {
 	after := mustOpen(t, replicatedOptions(killed))
 	applied, _ := after.Applied()
 	wantValue(t, after, "k", map[uint64]string{2: "old", 3: "new"}[applied])
+}
+
+func TestMergeReportsNoFullDiskAfterAnotherMergeHasMadeRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var full atomic.Bool
+		s := mustOpen(t, tinyOptions(simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
+			if op.Kind == simdisk.OpCreate && full.Load() {
+				return &simdisk.Fault{Err: syscall.ENOSPC}
+			}
+			return nil
+		})))
+		must(t, s.Put([]byte("k"), []byte("old")))
+		must(t, s.Put([]byte("k"), []byte("new")))
+		full.Store(true)
+		s.merges.makingRoom.Lock() // as the background merge does
+		merged := make(chan error)
+		go func() { merged <- s.Merge(t.Context()) }()
+		synctest.Wait()
+		full.Store(false)
+		made, err := s.merges.makeRoomLocked(t.Context(), 0)
+		s.merges.makingRoom.Unlock()
+		if err := errors.Join(err, <-merged); err != nil || !made {
+			t.Fatalf("room was made: %v; %v", made, err)
+		}
+		wantContents(t, s, map[string]string{"k": "new"})
+	})
 }
