@@ -228,3 +228,15 @@ func TestNewUserLogsInAtANodeThatLags(t *testing.T) {
 		app.send("AUTH app wrong").gets("-WRONGPASS")
 	})
 }
+
+func TestFirstPasswordWorksAtANodeThatLags(t *testing.T) {
+	withRack(t, 3, nil, func(r *rack) {
+		m := r.roles()[1]
+		app := m.dial("ACL SETUSER other") // the node has just compared its users with the leader's
+		app.send("AUTH pw").gets("-ERR AUTH <password> called without any password")
+		r.lag(m, time.Second)
+		r.leader().dial().send("ACL SETUSER default >pw").gets("+OK")
+		app.send("AUTH pw").gets("+OK")
+		app.send("SET k v").gets("+OK")
+	})
+}
