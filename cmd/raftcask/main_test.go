@@ -150,11 +150,19 @@ func (l laptop) outgrowTheLog() {
 	db, err := client.New(client.Options{Addrs: []string{l.addr(0)}, Timeout: time.Minute})
 	must(l.T, err)
 	defer db.Close()
+	large := []byte(strings.Repeat("x", 512<<10))
 	for i := range 40 { // a leader also caches the last 16 MiB
-		must(l.T, db.Set(l.Context(), fmt.Sprint("large", i%4), []byte(strings.Repeat("x", 512<<10))))
+		must(l.T, db.Set(l.Context(), fmt.Sprint("large", i%4), large))
 	}
 	for node := range 3 {
-		l.want("raft_snapshots:[1-9]", "do", "INFO", "everything", "--addr", l.addr(node))
+		must(l.T, rig.Until(l.Context(), 2*time.Minute, func() error {
+			info, err := l.command("do", "INFO", "everything", "--addr", l.addr(node)).Output()
+			if regexp.MustCompile("raft_snapshots:[1-9]").Match(info) {
+				return nil
+			}
+			// A node that has adopted the leader's snapshot needs more writes for one of its own.
+			return errors.Join(fmt.Errorf("node %d has made no snapshot", node), err, db.Set(l.Context(), "large0", large))
+		}))
 	}
 }
 
