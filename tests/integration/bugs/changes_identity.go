@@ -26,6 +26,14 @@ var identityChanges = []change{
 	{"snapshot-of-another-log", "cluster TestNodeWhoseLogDiffersStopsWhenTheOthersHaveNoLogLeft", `the node whose log differs goes on`, edits{
 		{"fsm/snapshots.go", `logs.checkSnapshot)`, `func([]byte) error { return nil })`},
 	}},
+	// A node that runs from an old copy asks only the voters that it knows itself.
+	{"old-copy-asks-once", "cluster TestOldCopyFindsAVoterThatHasMoved", `it has heard from`, edits{
+		{"cluster/heal_copies.go", `range []bool{false, true}`, `range []bool{false}`},
+	}},
+	// Members look for a seed too late to keep it from founding a second cluster.
+	{"lost-seed-is-sought-late", "cluster/internal/gossip TestSeedWithoutItsVolumeIsFoundBeforeItFoundsASecondCluster", `knows no cluster`, edits{
+		{"cluster/internal/gossip/gossip.go", ` || g.missesAny(seeds)`, ``},
+	}},
 	// Two processes run from copies of one directory.
 	{"copies-run-on", "tests/integration TestCopyOfANodeStops", `the copy ends with code`, edits{
 		{"cluster/heal_copies.go", `case order > 0 || startedFirst:`, `case false && order > 0 && startedFirst:`},
