@@ -3,6 +3,7 @@ package gossip
 import (
 	"fmt"
 	"net/netip"
+	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,6 +15,17 @@ import (
 func host(i byte) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, i}) }
 
 func gossipAddr(i byte) string { return netip.AddrPortFrom(host(i), 7946).String() }
+
+// inVirtualTime uses one thread, because the race detector crashes if two of them run timers of one
+// bubble (golang/go#78156).
+func inVirtualTime(t *testing.T, test func(t *testing.T)) {
+	t.Helper()
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	synctest.Test(t, func(t *testing.T) {
+		defer time.Sleep(time.Minute) // memberlist's goroutines outlast Close
+		test(t)
+	})
+}
 
 // runAt starts a node on host i of a simulated network.
 func runAt(t *testing.T, net *simnet.Net, i byte, self Member, seeds ...string) (g *Gossip, stop func()) {
@@ -44,8 +56,7 @@ func TestSeedWithoutItsVolumeIsFoundBeforeItFoundsASecondCluster(t *testing.T) {
 		"other machines are off":  {silent: 6, within: 3500 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				defer time.Sleep(time.Minute)                           // memberlist's goroutines outlast Close
+			inVirtualTime(t, func(t *testing.T) {
 				net, seeds := simnet.New(1), []string{host(1).String()} // without a port, it is asked in each round, as a name is
 				for i := range c.silent {
 					net.Cut(host(2), host(10+i))
@@ -75,8 +86,7 @@ func TestSeedWithoutItsVolumeIsFoundBeforeItFoundsASecondCluster(t *testing.T) {
 }
 
 func TestSilentMachinesOfOneNameCostOneTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		defer time.Sleep(time.Minute) // memberlist's goroutines outlast Close
+	inVirtualTime(t, func(t *testing.T) {
 		net := simnet.New(1)
 		_, stopSeed := runAt(t, net, 1, Member{ID: "seed"})
 		defer stopSeed()
