@@ -18,13 +18,12 @@ var embeddedSource []byte
 // measureEmbedded builds one program with the engines of both versions, and compares warm gets.
 func measureEmbedded(ctx context.Context, o options, page io.Writer) error {
 	earlier, source := filepath.Join(o.Dir, "earlier"), filepath.Join(o.Dir, "embedded.go")
-	if err := errors.Join(os.Mkdir(earlier, 0o755), os.WriteFile(source, embeddedSource, 0o644)); err != nil {
+	if err := os.WriteFile(source, embeddedSource, 0o644); err != nil {
 		return err
 	}
 	programs := []string{filepath.Join(o.Dir, "now"), filepath.Join(o.Dir, "before")}
 	for _, step := range [][]string{
-		{"git", "-C", "..", "archive", "-o", earlier + ".tar", o.commit},
-		{"tar", "-C", earlier, "-xf", earlier + ".tar"},
+		{"../tests/releases/unpack", o.commit, earlier},
 		{"go", "-C", "..", "build", "-o", programs[0], source},
 		{"go", "-C", earlier, "build", "-o", programs[1], source},
 	} {

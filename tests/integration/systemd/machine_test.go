@@ -40,8 +40,8 @@ tar -c . | docker import - $2`
 
 // The packages are built by their own release's script. The folder packages is /packages on each
 // machine.
-const makePackages = `cd ` + checkout + `; mkdir $1/0.7
-git archive 9e6b70bc | tar -x -C $1/0.7
+const makePackages = `cd ` + checkout + `
+tests/releases/unpack 0.7 $1/0.7
 deploy/package/build v0.999.0 $1/packages "$RAFTCASK_NFPM" linux/$(go env GOARCH)
 (cd $1/0.7 && deploy/package/build v0.7.0 $1/0.7/out "$RAFTCASK_NFPM" linux/$(go env GOARCH))
 mv $1/packages/*.deb $1/packages/new.deb; mv $1/0.7/out/*.deb $1/packages/0.7.deb

@@ -1,0 +1,31 @@
+package releases
+
+import (
+	"debug/buildinfo"
+	"os/exec"
+	"runtime/debug"
+	"slices"
+	"testing"
+)
+
+func TestEveryReleaseBuildsWithTheApprovedRaft(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs git, and builds all releases")
+	}
+	approved := func(m *debug.Module) bool { return m.Path == "github.com/hashicorp/raft" && m.Version == "v1.7.3" }
+	for _, release := range releases(t) {
+		t.Run(release, func(t *testing.T) {
+			source := t.TempDir()
+			if out, err := exec.CommandContext(t.Context(), "./unpack", release, source).CombinedOutput(); err != nil {
+				t.Fatalf("%v\n%s", err, out)
+			}
+			p, err := build(source, "./cmd/node", t.TempDir())
+			must(t, err)
+			info, err := buildinfo.ReadFile(string(p))
+			must(t, err)
+			if !slices.ContainsFunc(info.Deps, approved) {
+				t.Errorf("built with another raft:\n%v", info)
+			}
+		})
+	}
+}
