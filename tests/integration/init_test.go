@@ -63,7 +63,7 @@ func TestOneConfigurationServesEveryStart(t *testing.T) {
 	want(0, "kept", at(n2, "get", "k", "--timeout", "1m"))
 }
 
-func TestInitFindsAClusterOfTheLastRelease(t *testing.T) {
+func TestInitFindsAClusterOfRelease02(t *testing.T) {
 	t.Parallel()
 	n := startOldCluster(t).Nodes[0]
 	mustSay(t, 0, n.ClusterIDOnDisk()+" exists; nothing was changed", "cluster", "init", "--addr", n.Resp)

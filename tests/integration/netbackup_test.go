@@ -228,7 +228,7 @@ func TestBackupAndRestoreReportNoFalseSuccess(t *testing.T) {
 	check("test ! -e new", 0, "")
 }
 
-func TestBackupOfAMixedClusterOpensUnderTheLastRelease(t *testing.T) {
+func TestBackupOfAMixedClusterOpensUnderRelease02(t *testing.T) {
 	t.Parallel()
 	c := startOldCluster(t)
 	c.MustWrite("k", 20, c.Nodes...)

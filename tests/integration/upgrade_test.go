@@ -81,7 +81,7 @@ func useOldFeatures(t *testing.T, c *harness.Cluster) {
 	}
 }
 
-func TestRollingUpgradeLosesNoCall(t *testing.T) {
+func TestRollingUpgradeFromRelease02(t *testing.T) {
 	t.Parallel()
 	c := startOldCluster(t)
 	load := harness.StartWriters(t, c, harness.WriterCount)
@@ -221,9 +221,9 @@ func TestKeyWithTheReservedPrefixStaysReadable(t *testing.T) {
 	}
 }
 
-// TestRollingUpgradeFromCollections: release 0.3 has feature level 1. Its features work through
+// TestRollingUpgradeFromRelease03: release 0.3 has feature level 1. Its features work through
 // every node while the versions are mixed, whichever version leads.
-func TestRollingUpgradeFromCollections(t *testing.T) {
+func TestRollingUpgradeFromRelease03(t *testing.T) {
 	t.Parallel()
 	c := harness.NewCluster(t, 3)
 	for _, n := range c.Nodes {
@@ -271,9 +271,9 @@ func TestRollingUpgradeFromCollections(t *testing.T) {
 	load.StopAndCheckAll(t, c.Nodes...)
 }
 
-// TestRollingUpgradeFromEtcdsAPIAndBack: release 0.4 has feature level 2. Its features work through
+// TestRollingUpgradeFromRelease04: release 0.4 has feature level 2. Its features work through
 // every node while the versions are mixed, and --max-level 2 lets a node go back to it.
-func TestRollingUpgradeFromEtcdsAPIAndBack(t *testing.T) {
+func TestRollingUpgradeFromRelease04(t *testing.T) {
 	t.Parallel()
 	old, c, etcd := harness.Release(t, "0.4"), harness.NewCluster(t, 3), map[*harness.Node]string{}
 	for _, n := range c.Nodes {
@@ -327,26 +327,27 @@ func TestRollingUpgradeFromEtcdsAPIAndBack(t *testing.T) {
 	load.StopAndCheckAll(t, c.Nodes...)
 }
 
-// TestRollingUpgradeFromFunctionsAndBack: release 0.5 has feature level 3. Its features work
+// TestRollingUpgradeFromRelease05: release 0.5 has feature level 3. Its features work
 // through every node while the versions are mixed, and a node that is upgraded keeps the promise of
 // ONCE under an old leader too.
-func TestRollingUpgradeFromFunctionsAndBack(t *testing.T) {
+func TestRollingUpgradeFromRelease05(t *testing.T) {
 	upgradeAndGoBack(t, "0.5", 3)
 }
 
-// TestRollingUpgradeFromZonesAndBack is the same for release 0.6, which has feature level 4.
-func TestRollingUpgradeFromZonesAndBack(t *testing.T) {
+func TestRollingUpgradeFromRelease06(t *testing.T) {
 	upgradeAndGoBack(t, "0.6", 4)
 }
 
-// TestRollingUpgradeFromBitmapsAndBack is the same for release 0.7, which has feature level 5.
-func TestRollingUpgradeFromBitmapsAndBack(t *testing.T) {
+func TestRollingUpgradeFromRelease07(t *testing.T) {
 	upgradeAndGoBack(t, "0.7", 5)
 }
 
-// TestRollingUpgradeFromBucketsAndBack is the same for release 0.8, which has feature level 6.
-func TestRollingUpgradeFromBucketsAndBack(t *testing.T) {
+func TestRollingUpgradeFromRelease08(t *testing.T) {
 	upgradeAndGoBack(t, "0.8", 6)
+}
+
+func TestRollingUpgradeFromRelease09(t *testing.T) {
+	upgradeAndGoBack(t, "0.9", 6)
 }
 
 // TestUpgradeIsRolledBackWithoutPreparation: nobody sets a flag. Release 0.7 opens the data of

@@ -31,7 +31,8 @@ import (
 //	continuous      from release 0.3 on: a continuous backup that has all writes
 //	zoned           from release 0.6 on: a second cluster, killed during an import
 //	limited         from release 0.7 on: a third cluster, of one node with little memory
-//	s3, key.txt     from release 0.8 on: an encrypted bucket that has all writes, and its key
+//	s3, key.txt     from release 0.8 on: an encrypted bucket that has all writes, and its key;
+//	                from release 0.9 on also a prefix that two clusters share
 //	close, crash    embedded stores; the second was not closed
 //	stored.json     what was written to them
 
@@ -48,6 +49,7 @@ type stored struct {
 	LevelFour                 *levelFour  // nil before release 0.6
 	LevelFive                 *levelFive  // nil before release 0.7
 	LevelSix                  *levelSix   // nil before release 0.8
+	Owners                    *owners     // nil before release 0.9
 }
 
 // contents has a line for each key: the key, and a summary of the value and the expiry time.

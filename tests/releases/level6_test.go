@@ -129,11 +129,8 @@ func TestEncryptedBucketsRestoreWhole(t *testing.T) {
 		command := p.withBucket(t, home)
 		must(t, command("inspect", bucketURL).Run())
 		restore := func(keys contents, flags ...string) {
-			nodes := newNodes(t, t.TempDir(), 1)
-			args := []string{"restore", bucketURL, nodes[0].dir, "--id", "n1", "--identity", filepath.Join(home, bucketKey)}
-			must(t, command(append(args, flags...)...).Run())
-			p.serve(t, nodes)
-			wantWhole(t, nodes[0], want, keys)
+			flags = append(flags, "--identity", filepath.Join(home, bucketKey))
+			wantWhole(t, p.restoreFromBucket(t, command, bucketURL, flags...), want, keys)
 		}
 		restore(want.Backup, "--until", fmt.Sprint(want.LevelOne.Until))
 		restore(want.Cluster)

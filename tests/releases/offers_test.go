@@ -78,7 +78,7 @@ func TestOnlyPackagesForApplicationsGetNewGoNames(t *testing.T) {
 		t.Skip("compiles all packages")
 	}
 	forApplications := regexp.MustCompile(`^go\t(\(\*)?(client|bitcask|node)[./]`)
-	frozen := promised(t, "0.8", "go")
+	frozen := promised(t, "0.9", "go")
 	for _, line := range goNames(loadPackages(t, checkout, "./..."), frozen).without(frozen) {
 		if !forApplications.MatchString(line) && !strings.HasSuffix(line, " is comparable") {
 			t.Errorf("unexport this name, or move it to an internal package: %s", line)

@@ -19,6 +19,8 @@ import (
 	"testing"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 var (
@@ -38,6 +40,8 @@ func TestRecord(t *testing.T) {
 	}
 	p, err := build(*newSource, "./cmd/node", t.TempDir())
 	must(t, err)
+	_, err = rig.S3Program() // now, because fields would expire during its build
+	must(t, err)
 
 	found := goNames(loadPackages(t, *newSource, strings.Fields(*newPackages)...), nil)
 	p.surveyHelp(t, found)
@@ -50,6 +54,7 @@ func TestRecord(t *testing.T) {
 
 	home, s := t.TempDir(), new(stored)
 	p.writeCluster(t, home, s)
+	s.storeOwners(t, p, home)
 	writeEmbedded(t, home, s)
 	text, err := json.MarshalIndent(s, "", " ")
 	must(t, errors.Join(err, os.WriteFile(filepath.Join(home, "stored.json"), text, 0o600)))
