@@ -47,15 +47,14 @@ func measureJobs(ctx context.Context, o options, w io.Writer) error {
 		list = append(list, redisSystem(ctx, dir, o.port+2*testbed.Ports))
 		describeJobs(w, list)
 
-		fast := slices.Concat(scriptTrials(ctx, o, 1, 16, 64), []trial{asynqTrial(ctx, o)}, independentTrials(ctx, o))
-		if err := runTrials(ctx, o, list, fast, "", w); err != nil || o.syncDelay == 0 {
+		trials := func() []trial { return slices.Concat(scriptTrials(ctx, o, 1, 16, 64), independentTrials(ctx, o)) }
+		if err := runTrials(ctx, o, list, trials(), "", w); err != nil || o.syncDelay == 0 {
 			return err
 		}
 		if err := testbed.SlowSyncs(testbed.Always(o.syncDelay)); err != nil {
 			return err
 		}
-		slow := slices.Concat(scriptTrials(ctx, o, 1, 16, 64), independentTrials(ctx, o))
-		return runTrials(ctx, o, list, slow, fmt.Sprintf(", each sync %v longer", o.syncDelay), w)
+		return runTrials(ctx, o, list, trials(), fmt.Sprintf(", each sync %v longer", o.syncDelay), w)
 	})
 }
 

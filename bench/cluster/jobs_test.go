@@ -25,7 +25,7 @@ func testRedis(t *testing.T) *testbed.Cluster {
 func TestEachTrialOfJobsHasAFigureForEachUnit(t *testing.T) {
 	ctx, redis, o := t.Context(), testRedis(t).Leader, options{round: 20 * time.Millisecond}
 	all := []contender{{name: "Redis", addr: redis.Addr(), pid: redis.PID()}}
-	for _, trial := range slices.Concat(scriptTrials(ctx, o, 4), []trial{asynqTrial(ctx, o)}, independentTrials(ctx, o)) {
+	for _, trial := range slices.Concat(scriptTrials(ctx, o, 4), independentTrials(ctx, o)) {
 		figures, err := trial.takeTurns(all, 1)
 		if err != nil {
 			t.Fatalf("%s: %v", trial.name, err)

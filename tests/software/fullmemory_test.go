@@ -8,11 +8,9 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 
-	"github.com/hibiken/asynq"
 	goredis "github.com/redis/go-redis/v9"
 )
 
@@ -47,7 +45,14 @@ func TestQueuesDoAsWellAsOnRedisInAFullMemory(t *testing.T) {
 			}
 		})
 	}
-	t.Run("asynq", ours.workOffAsynq) // on Redis it would wait for ever: its script begins with RPOPLPUSH
+	t.Run("scripts", func(t *testing.T) {
+		if done, err := ours.workOffScripts(t); done != backlogJobs || err != nil {
+			t.Errorf("%d of %d jobs are done: %v", done, backlogJobs, err)
+		}
+		if done, err := theirs.workOffScripts(t); done != 0 || !strings.Contains(fmt.Sprint(err), "OOM") {
+			t.Errorf("the manual says that Redis takes no job, but %d are done: %v", done, err)
+		}
+	})
 }
 
 // fullStore is a cluster, or one Redis, whose limit on memory a test sets.
@@ -148,31 +153,41 @@ func (r *queueRun) startWorker(line string) {
 	r.worker = r.start(cmd)
 }
 
-// workOffAsynq fails the test unless each job runs, and leaves the queue.
-func (s *fullStore) workOffAsynq(t *testing.T) {
+// The scripts of a queue that keeps each job until it is done. Taking and finishing both add keys.
+const (
+	addJob = `redis.call('HSET', 'job:' .. ARGV[1], 'state', 'waiting')
+		return redis.call('LPUSH', 'waiting', ARGV[1])`
+	takeJob = `local id = redis.call('RPOPLPUSH', 'waiting', 'active')
+		redis.call('HSET', 'job:' .. id, 'state', 'active')
+		redis.call('ZADD', 'deadlines', 1, id)
+		return id`
+	finishJob = `redis.call('LREM', 'active', 0, ARGV[1])
+		redis.call('ZREM', 'deadlines', ARGV[1])
+		redis.call('DEL', 'job:' .. ARGV[1])
+		return redis.call('INCR', 'done')`
+)
+
+// workOffScripts returns how many jobs were done before the first error.
+func (s *fullStore) workOffScripts(t *testing.T) (done int, err error) {
 	s.lift(t)
-	conn := goredis.NewClient(&goredis.Options{Addr: s.addrs[0], DB: 5})
-	defer func() { _ = conn.Close() }() // the worker has ended
-	producer := asynq.NewClientFromRedisClient(conn)
-	for range backlogJobs {
-		_, err := producer.Enqueue(asynq.NewTask("job", nil))
-		mustSucceed(t, err)
+	ctx, conn := t.Context(), goredis.NewClient(&goredis.Options{Addr: s.addrs[0], DB: 5, ReadTimeout: testTimeout})
+	defer conn.Close()
+	for id := range backlogJobs {
+		mustSucceed(t, conn.Eval(ctx, addJob, nil, id).Err())
 	}
 	s.fill(t)
-	var done atomic.Int64
-	worker := asynq.NewServerFromRedisClient(conn, asynq.Config{Concurrency: 4, LogLevel: asynq.FatalLevel})
-	mustSucceed(t, worker.Start(asynq.HandlerFunc(func(context.Context, *asynq.Task) error {
-		done.Add(1)
-		return nil
-	})))
-	defer worker.Shutdown()
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
-	defer cancel()
-	mustSucceed(t, poll(ctx, func() error {
-		left, err := conn.Keys(ctx, "asynq:{default}:t:*").Result()
-		if err != nil || len(left) > 0 || done.Load() != backlogJobs {
-			return errors.Join(fmt.Errorf("%d jobs have run, and %d are left", done.Load(), len(left)), err)
+	for range backlogJobs {
+		id, err := conn.Eval(ctx, takeJob, nil).Text()
+		if err != nil {
+			return done, err
 		}
-		return nil
-	}))
+		if err := conn.Eval(ctx, finishJob, nil, id).Err(); err != nil {
+			return done, err
+		}
+		done++
+	}
+	if left, err := conn.Keys(ctx, "*").Result(); len(left) != 1 {
+		return done, errors.Join(fmt.Errorf("the keys %q are left, want only the counter", left), err)
+	}
+	return done, nil
 }

@@ -4,14 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
-	"net/http/cookiejar"
-	"net/http/httptest"
 	"time"
 
-	"github.com/alexedwards/scs/redisstore"
-	"github.com/alexedwards/scs/v2"
 	"github.com/bsm/redislock"
 	"github.com/go-redis/cache/v9"
 	"github.com/go-redis/redis_rate/v10"
@@ -31,7 +25,7 @@ var libraries = []software{
 	{name: "github.com/go-redis/redis_rate/v10", does: "a rate limit", use: withClient(useRedisRate)},
 	{name: "github.com/ulule/limiter/v3", does: "a rate limit", use: withClient(useLimiter)},
 	{name: "github.com/go-redis/cache/v9", does: "a cache of structs", use: withClient(useCache)},
-	{name: "github.com/alexedwards/scs/redisstore", does: "sessions of a web server", use: useSCS},
+	{name: "github.com/gomodule/redigo", does: "a session that is stored, read and deleted through a pool", use: useRedigo},
 }
 
 func withClient(use func(context.Context, *goredis.Client) error) func(context.Context, []string) error {
@@ -137,29 +131,27 @@ func useCache(ctx context.Context, client *goredis.Client) error {
 	return nil
 }
 
-func useSCS(_ context.Context, addrs []string) error {
+func useRedigo(_ context.Context, addrs []string) error {
 	pool := &redis.Pool{DialContext: func(ctx context.Context) (redis.Conn, error) { return redis.DialContext(ctx, "tcp", addrs[0]) }}
-	defer func() { _ = pool.Close() }()
-	sessions := scs.New()
-	sessions.Store = redisstore.New(pool)
-	server := httptest.NewServer(sessions.LoadAndSave(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		before := sessions.GetString(r.Context(), "page")
-		sessions.Put(r.Context(), "page", r.URL.Path)
-		_, _ = io.WriteString(w, before) // after an error, the client reads a wrong answer
-	})))
-	defer server.Close()
-	client := server.Client()
-	client.Jar, _ = cookiejar.New(nil) // never fails
-	for _, visit := range []struct{ path, before string }{{"/1", ""}, {"/2", "/1"}} {
-		reply, err := client.Get(server.URL + visit.path)
-		if err != nil {
-			return err
-		}
-		before, err := io.ReadAll(reply.Body)
-		_ = reply.Body.Close()
-		if err != nil || string(before) != visit.before {
-			return fmt.Errorf("before %s the session was at %q: %w", visit.path, before, err)
-		}
+	defer pool.Close()
+	writer, reader := pool.Get(), pool.Get()
+	defer writer.Close()
+	defer reader.Close()
+	ends := time.Now().Add(time.Hour).UnixMilli()
+	if err := errors.Join(writer.Send("MULTI"), writer.Send("SET", "session", "ada"), writer.Send("PEXPIREAT", "session", ends)); err != nil {
+		return err
+	}
+	if _, err := writer.Do("EXEC"); err != nil {
+		return fmt.Errorf("store: %w", err)
+	}
+	if got, err := redis.Int64(reader.Do("PEXPIRETIME", "session")); got != ends {
+		return fmt.Errorf("the session ends at %d, want %d: %w", got, ends, err)
+	}
+	if user, err := redis.String(reader.Do("GETDEL", "session")); user != "ada" {
+		return fmt.Errorf("the session belongs to %q: %w", user, err)
+	}
+	if user, err := redis.String(writer.Do("GET", "session")); !errors.Is(err, redis.ErrNil) {
+		return fmt.Errorf("the deleted session belongs to %q: %w", user, err)
 	}
 	return nil
 }
