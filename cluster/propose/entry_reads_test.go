@@ -3,6 +3,7 @@ package propose
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
@@ -73,4 +74,90 @@ func TestExpiredReceiptRefusesNoReadOnFullDisks(t *testing.T) {
 			t.Errorf("%s: errors %v, want a refusal: %t", c.name, request.errs, c.refused)
 		}
 	}
+}
+
+// votingStore lets a test answer each confirmation.
+type votingStore struct {
+	*bitcask.Store
+	fullness bitcask.Fullness
+	asked    chan chan bool
+}
+
+func (s votingStore) Fullness() bitcask.Fullness { return s.fullness }
+
+func (s votingStore) ConfirmTerm(uint64) bool {
+	answer := make(chan bool)
+	s.asked <- answer
+	return <-answer
+}
+
+func votingProposer(t *testing.T, fullness bitcask.Fullness) (*Proposer, *fakeRaft, <-chan chan bool) {
+	other, r := testProposer(t, func(o *Options) { o.Gap = func() time.Duration { return time.Millisecond } })
+	store := votingStore{r.store, fullness, make(chan chan bool)}
+	p := New(r, store, other.opts)
+	p.Start()
+	t.Cleanup(func() { p.Shutdown(5 * time.Second) })
+	p.SetTerm(1)
+	return p, r, store.asked
+}
+
+func onlyRead(tx *Tx, _ int) { tx.noteRead() }
+
+func wantNoAnswerYet(t *testing.T, result <-chan error) {
+	t.Helper()
+	synctest.Wait()
+	select {
+	case err := <-result:
+		t.Fatalf("answered too early, with %v", err)
+	default:
+	}
+}
+
+func TestWriteOvertakesAReadThatADeposedLeaderThenRefuses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, _, asked := votingProposer(t, 0)
+		read := do(p, onlyRead)
+		majority := <-asked
+		must(t, <-do(p, put("k", "v")))
+		wantNoAnswerYet(t, read)
+		majority <- false
+		if err := <-read; !errors.Is(err, ErrNotLeader) {
+			t.Errorf("the read got %v", err)
+		}
+	})
+}
+
+func TestConfirmedReadShowsNoWriteThatIsThenLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, r, asked := votingProposer(t, 0)
+		r.setHold(true)
+		do(p, put("k", "v"))
+		r.awaitEntry()
+		p.NoteStored()
+		read := do(p, onlyRead)
+		majority := <-asked
+		majority <- true
+		wantNoAnswerYet(t, read)
+		r.release(bitcask.ErrNoSpace)
+		if err := <-read; !errors.Is(err, ErrNotLeader) {
+			t.Errorf("the read got %v", err)
+		}
+	})
+}
+
+func TestPipelineOfReadsOnFullDisksWaitsForEachConfirmation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, _, asked := votingProposer(t, bitcask.Full)
+		reads := doN(p, 2, func(tx *Tx, _ int) {
+			tx.noteRead()
+			tx.entry.closed = true
+		})
+		first, second := <-asked, <-asked
+		second <- true
+		wantNoAnswerYet(t, reads)
+		first <- false
+		if err := <-reads; !errors.Is(err, ErrNotLeader) {
+			t.Errorf("the reads got %v", err)
+		}
+	})
 }

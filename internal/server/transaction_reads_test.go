@@ -5,11 +5,13 @@ import (
 	"context"
 	"io"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/internal/rig"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // pipe sends commands that are separated by semicolons. It returns the last element of the last
@@ -98,4 +100,83 @@ func TestLeaderWithoutAMajorityAnswersNoTransactionThatOnlyReads(t *testing.T) {
 			r.t.Error("it has answered, although another leader may have changed the key")
 		}
 	})
+}
+
+// meanSet returns the mean time of a SET on an open connection.
+func (m *rackMachine) meanSet() time.Duration {
+	const sets = 20
+	t := m.rack.t
+	conn, err := m.rack.client.Dial(t.Context(), m.ip.String()+":7379")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	replies := bufio.NewReader(conn)
+	var total time.Duration
+	for i := range time.Duration(sets) {
+		began := time.Now()
+		_, _ = io.WriteString(conn, "SET bystander v\r\n") // the read reports an error
+		if reply, err := rig.ReadReply(replies); reply.Line != "+OK" {
+			t.Fatalf("SET: %s, %v", reply.Line, err)
+		}
+		took := time.Since(began)
+		total += took
+		time.Sleep(took * i / sets) // so that the writes meet the reads at each stage
+	}
+	return total / sets
+}
+
+// keepReading sends a request from several clients, with pauses of about the given time. Each
+// request must return "v".
+func (m *rackMachine) keepReading(request string, pause time.Duration) (stop func()) {
+	const clients = 12
+	ctx, cancel := context.WithCancel(m.rack.t.Context())
+	var readers sync.WaitGroup
+	for i := range time.Duration(clients) {
+		readers.Go(func() {
+			for wait.For(ctx, pause+pause*i/clients) {
+				if got := m.pipe(request); got != "v" {
+					m.rack.t.Errorf("%s: %s", request, got)
+					return
+				}
+			}
+		})
+	}
+	return func() {
+		cancel()
+		readers.Wait()
+	}
+}
+
+func TestReadingTransactionsDelayNoWrite(t *testing.T) {
+	for name, c := range map[string]struct {
+		trip time.Duration
+		node int // in the order of roles
+	}{
+		"a distant leader":   {80 * time.Millisecond, 0},
+		"a distant follower": {80 * time.Millisecond, 1},
+		"a near leader":      {800 * time.Microsecond, 0}, // its entries do not overlap
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRack(t, 3, nil, func(r *rack) {
+				r.set("k", "v")
+				r.leader().do(`FUNCTION LOAD "#!lua name=lib\nredis.register_function{function_name='read', ` +
+					`callback=function(keys) return redis.call('get', keys[1]) end, flags={'no-writes'}}"`)
+				r.moveApart(c.trip)
+				r.work()
+				m := r.roles()[c.node]
+				m.meanSet() // opens the connections between the nodes
+				alone := m.meanSet()
+				for _, request := range []string{"MULTI;GET a;GET k;EXEC", `EVAL_RO "return redis.call('get', KEYS[1])" 1 k`, "FCALL_RO read 1 k"} {
+					stop := m.keepReading(request, c.trip)
+					beside := m.meanSet()
+					stop()
+					r.t.Logf("a SET takes %v alone, and %v beside %s", alone, beside, request)
+					if beside > alone+c.trip/5 {
+						r.t.Error("the reads delay it by more than a fifth of a round trip")
+					}
+				}
+			})
+		})
+	}
 }
