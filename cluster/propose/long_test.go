@@ -143,7 +143,9 @@ func TestWatchSeesWritesBesideALongCommand(t *testing.T) {
 		index, _ := r.store.Applied()
 		var touched, quiet bool
 		l := beginPaused(p, nil, func(tx *Tx) {
-			touched, quiet = tx.WrittenSince([]byte("touched"), index), !tx.WrittenSince([]byte("quiet"), index)
+			touched = tx.WrittenSince([]byte("touched"), index)
+			// One quiet key may share its place in lastWrites with the touched one.
+			quiet = !tx.WrittenSince([]byte("quiet"), index) || !tx.WrittenSince([]byte("calm"), index)
 			lines("SET own 1; DEL own")(tx)
 		})
 		must(t, offer(p, "SET touched 1; DEL touched"))
