@@ -7,14 +7,13 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
@@ -177,17 +176,7 @@ func oneIn(n int64) int64 {
 	return n
 }
 
-// seed returns a new seed and logs it. To repeat a run, set RAFTCASK_SEED to the logged seed.
-func seed(t *testing.T) uint64 {
-	s := uint64(time.Now().UnixNano())
-	if v := os.Getenv("RAFTCASK_SEED"); v != "" {
-		var err error
-		s, err = strconv.ParseUint(v, 10, 64)
-		must(t, err)
-	}
-	t.Logf("seed: RAFTCASK_SEED=%d", s)
-	return s
-}
+var seed = seedtest.New
 
 func seeded(t *testing.T) *rand.Rand { return rand.New(rand.NewPCG(seed(t), 0)) }
 

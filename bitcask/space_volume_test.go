@@ -38,7 +38,7 @@ func TestStoreThatHasFilledItsVolumeFreesItself(t *testing.T) {
 					must(t, s.Close())
 					s = mustOpen(t, o)
 				}
-				for n, i := range rand.Perm(keys) {
+				for n, i := range rand.New(rand.NewPCG(seed(t), uint64(round))).Perm(keys) {
 					if err := s.Delete(fmt.Append(nil, "key/", i)); err != nil {
 						t.Fatalf("round %d: after %d of %d deletes: %v", round, n, keys, err)
 					}

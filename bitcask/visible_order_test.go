@@ -10,14 +10,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // TestOrderFollowsEveryWrite compares the orders with a map. Each round opens the store again, and
 // writes while the keys are being sorted.
 func TestOrderFollowsEveryWrite(t *testing.T) {
-	seed := rand.Uint64()
-	t.Log("seed", seed)
+	seed := seedtest.New(t)
 	rng, dir := rand.New(rand.NewPCG(seed, 0)), t.TempDir()
 	const now = 1_000_000
 	expiries := map[string]int64{}

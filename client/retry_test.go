@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 const (
@@ -55,12 +55,12 @@ func TestRefusalBesideOtherCallersIsTriedAgain(t *testing.T) {
 }
 
 func TestCallerThatGivesUpLeavesNoAnswerToOthers(t *testing.T) {
-	f := newFake(t)
+	f, rng := newFake(t), seedtest.Shared(seedtest.New(t))
 	f.answer(func(args []string) string {
 		if args[0] != "GET" && args[0] != "APPEND" {
 			return serve
 		}
-		if rand.IntN(20) == 0 {
+		if rng.IntN(20) == 0 {
 			return late(time.Millisecond, bulk(args[1]))
 		}
 		return bulk(args[1])
@@ -71,7 +71,7 @@ func TestCallerThatGivesUpLeavesNoAnswerToOthers(t *testing.T) {
 	for i := range 32 {
 		callers.Go(func() {
 			for j := 0; answered.Load() < 2000 || given.Load() < 200; j++ {
-				ctx, cancel := context.WithTimeout(t.Context(), []time.Duration{rand.N(10 * time.Millisecond), time.Minute}[j/2%2])
+				ctx, cancel := context.WithTimeout(t.Context(), []time.Duration{time.Duration(rng.IntN(10_000)) * time.Microsecond, time.Minute}[j/2%2])
 				key := fmt.Sprintf("%d-%d", i, j)
 				name := []string{"GET", "APPEND"}[j%2]
 				var b Batch // two commands: the caller may give up between the replies

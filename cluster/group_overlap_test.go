@@ -17,6 +17,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
@@ -94,7 +95,7 @@ func (w *openWrite) notYet(t *testing.T, why string) {
 func (c *testCluster) cutPower(n *testNode, d *cuttableDisks, release func()) {
 	c.t.Helper()
 	c.isolate(n, true) // nobody hears what it does until it has ended
-	seed := rand.Uint64()
+	seed := seedtest.New(c.t)
 	c.t.Logf("power cut at %s, seed %d", n.id, seed)
 	d.mem[n.id] = d.mem[n.id].CrashClone(rand.New(rand.NewPCG(seed, 0)))
 	d.heal(n.id)

@@ -20,6 +20,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
@@ -470,8 +471,7 @@ func TestNodeKeepsItsPromises(t *testing.T) {
 // lost disk. No cluster may get two configurations. Once the faults end, the nodes must found one
 // cluster.
 func TestFoundingUnderFaults(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := seedtest.New(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for round := range 200 {
 		ids := []string{"a", "b", "c", "d"}[:3+rng.IntN(2)]
@@ -526,14 +526,16 @@ func TestLostFounderThatReturnsLeavesOneCluster(t *testing.T) {
 	if testing.Short() {
 		rounds = 60
 	}
+	seed := seedtest.New(t)
 	for round := range rounds {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFoundry(t, "a", "b", "c", "x", "z")
 			if round%2 == 0 {
 				f = loneFounder(t)
 			}
+			rng := seedtest.Shared(seed + uint64(round))
 			side := map[string]int{"x": 1} // guarded by f.mu
-			f.lose = func(from, to, _ string) (bool, bool) { return side[from] != side[to], rand.IntN(5) == 0 }
+			f.lose = func(from, to, _ string) (bool, bool) { return side[from] != side[to], rng.IntN(5) == 0 }
 			ctx, stop := context.WithCancel(t.Context())
 			var nodes sync.WaitGroup
 			for id, n := range f.nodes {
@@ -541,8 +543,8 @@ func TestLostFounderThatReturnsLeavesOneCluster(t *testing.T) {
 				send := n.boot.send
 				n.boot.send = func(ctx context.Context, to string, x exchange) error {
 					err := send(ctx, to, x)
-					if rand.IntN(4) == 0 {
-						time.Sleep(rand.N(controlTimeout))
+					if rng.IntN(4) == 0 {
+						time.Sleep(time.Duration(rng.Int64N(int64(controlTimeout))))
 					}
 					return err
 				}
@@ -551,10 +553,10 @@ func TestLostFounderThatReturnsLeavesOneCluster(t *testing.T) {
 				nodes.Go(func() { every(ctx, foundingPause, func() { f.step(id) }) })
 			}
 			for range 12 {
-				time.Sleep(rand.N(10*time.Millisecond<<rand.IntN(15) + 1))
+				time.Sleep(time.Duration(rng.Int64N(int64(10*time.Millisecond)<<rng.IntN(15) + 1)))
 				f.mu.Lock()
 				for id := range f.nodes {
-					side[id] = rand.IntN(2)
+					side[id] = rng.IntN(2)
 				}
 				f.mu.Unlock()
 			}

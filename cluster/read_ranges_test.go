@@ -14,6 +14,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 // walkAll returns "key=value" for the keys with a prefix. It skips the rest of the folder "k/2/".
@@ -38,8 +39,7 @@ func TestWalkInTheProposerSeesPendingWrites(t *testing.T) {
 		return
 	}
 	_, n := oneNode(t, nil)
-	seed := rand.Uint64()
-	t.Log("seed", seed)
+	seed := seedtest.New(t)
 	rng, model := rand.New(rand.NewPCG(seed, 0)), map[string]string{}
 	step := func(tx *Tx, clears bool) {
 		key := fmt.Sprintf("%c/%d/%d", "jkl"[rng.IntN(3)], rng.IntN(4), rng.IntN(6))

@@ -12,6 +12,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/commandtest"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 // levelOne runs commands on a data set that has feature level 1.
@@ -51,8 +52,7 @@ func firstPart(id command.Reply) int {
 // TestGroupsAgreeWithAModel checks what no comparison with Redis 7.0 can: a lag, if there is one,
 // is the true number of entries ahead. It also follows the pending entries through large trees.
 func TestGroupsAgreeWithAModel(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seedtest.New(t)
 	r, s := rand.New(rand.NewPCG(seed, 0)), newLevelOne(t)
 	s.do("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM")
 	s.do("XGROUP", "CREATE", "s", "other", 0)

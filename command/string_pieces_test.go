@@ -11,6 +11,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/tree"
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 // scale is observed, and weighs what a command reads and writes.
@@ -69,7 +70,7 @@ func (s *scale) inPieces(key string) bool {
 // TestStringInPiecesAnswersAsOneRecordDoes sends the same commands to a store below feature level 5,
 // which cuts nothing.
 func TestStringInPiecesAnswersAsOneRecordDoes(t *testing.T) {
-	seed := rand.Uint64()
+	seed := seedtest.New(t)
 	rng, whole, cut := rand.New(rand.NewPCG(seed, 0)), newScale(t, 4), newScale(t, 5)
 	whole.MaxValueBytes, cut.MaxValueBytes = 100_000, 100_000
 	now := whole.Clock()

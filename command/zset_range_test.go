@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 func TestRemovingMostOfACollectionCostsWhatRemains(t *testing.T) {
@@ -34,7 +36,7 @@ func TestRemovingMostOfACollectionCostsWhatRemains(t *testing.T) {
 }
 
 func TestTrimmedSortedSetFindsExactlyTheMembersThatRemain(t *testing.T) {
-	seed := rand.Uint64()
+	seed := seedtest.New(t)
 	rng, s := rand.New(rand.NewPCG(seed, 0)), newScale(t, 5)
 	for range 40 {
 		padding := strings.Repeat("x", []int{0, 0, 60, 1500}[rng.IntN(4)])

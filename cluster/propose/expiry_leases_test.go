@@ -14,6 +14,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 // leaseLeader runs commands through a proposer whose store is at feature level 1.
@@ -78,8 +79,7 @@ func TestLeaseTakesExactlyItsKeysWithIt(t *testing.T) {
 }
 
 func leaseTakesItsKeys(t *testing.T, propose func(*Proposer, int, func(*Tx, int)) chan error, steps int) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seedtest.New(t)
 	rng, clock := rand.New(rand.NewPCG(seed, 0)), clockAt(1_000_000)
 	l := newLeaseLeader(t, clock.now)
 	ask := func(format string, a ...any) command.Reply {

@@ -17,6 +17,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -708,8 +709,7 @@ func TestShutdownAnswersEverybody(t *testing.T) {
 // succeeded must be in the store, and one that was definitely refused must not.
 func TestRandomEnds(t *testing.T) {
 	clustertest.NoLeaks(t)
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := seedtest.New(t)
 	p, r := testProposer(t, func(o *Options) { o.Timeout = 20 * time.Millisecond })
 	ctx, stop := context.WithCancel(t.Context())
 	var chaos, clients sync.WaitGroup

@@ -14,6 +14,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 func callOf(db int, args ...string) command.Call {
@@ -114,8 +115,7 @@ func doLong(p *Proposer, n int, eval func(*Tx, int)) chan error {
 }
 
 func oneHeadReachesEachNode(t *testing.T, propose func(*Proposer, int, func(*Tx, int)) chan error) {
-	seed := rand.Uint64()
-	t.Log("seed", seed)
+	seed := seedtest.New(t)
 	rng, clock := rand.New(rand.NewPCG(seed, 0)), clockAt(1000)
 	p, r := testProposerAt(t, clock.now, nil)
 	mustAll(t, do(p, put(string(keyspace.Level), "1")))

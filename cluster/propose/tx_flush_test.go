@@ -14,6 +14,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 // runIn runs a command in a database.
@@ -107,8 +108,7 @@ func (m *flushModel) check(t *testing.T, tx command.Tx, rng *rand.Rand) {
 // TestFlushedDatabaseBehavesLikeAnEmptyOne compares three databases with maps, while flushes are
 // pending, applied and half swept. Some of the writes are long commands.
 func TestFlushedDatabaseBehavesLikeAnEmptyOne(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seedtest.New(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	p, r := testProposerAt(t, nil, func(o *Options) { o.EntryBytes = 1 }) // so that two entries are in flight
 	must(t, <-do(p, put(string(keyspace.Level), "2")))

@@ -17,6 +17,7 @@ import (
 	"github.com/raftcask/raftcask/command/eval"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/tree"
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 // uncached decodes every node anew.
@@ -55,8 +56,7 @@ func randomCommand(rng *rand.Rand) []string {
 // The model gets only the commands that count. The proposer also evaluates failing scripts,
 // attempts that are taken back, and entries that are lost.
 func TestCollectionsShowNothingOfUndoneCommands(t *testing.T) {
-	seed := rand.Uint64()
-	t.Log("seed", seed)
+	seed := seedtest.New(t)
 	rng, scripts, model := rand.New(rand.NewPCG(seed, 0)), eval.New(eval.Limits{Time: time.Hour}), uncached{commandtest.New()}
 	p, r := testProposer(t, nil)
 	mustAll(t, do(p, put(string(keyspace.Level), "2")))

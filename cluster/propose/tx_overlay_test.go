@@ -10,14 +10,14 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 // TestOverlayAgainstModel compares the overlay with a map while random operations run, some of
 // which fail. The entries are applied late, some while an operation scans or counts the keys, and
 // are removed from the overlay even later.
 func TestOverlayAgainstModel(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := seedtest.New(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	r := newFakeRaft(t, nil)
 	o, model := newOverlay(0), map[string]string{}
@@ -56,8 +56,7 @@ func TestOverlayAgainstModel(t *testing.T) {
 }
 
 func TestLongCommandsAgainstModel(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seedtest.New(t)
 	rng, model := rand.New(rand.NewPCG(seed, 0)), map[string]string{}
 	p, _ := testProposer(t, func(o *Options) { o.MaxValueBytes = 10 })
 	for i := 0; i < 1000 && !t.Failed(); i++ {

@@ -10,10 +10,11 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 func TestLongCommandWalksWhatItHasWritten(t *testing.T) {
-	seed := rand.Uint64()
+	seed := seedtest.New(t)
 	rng, model := rand.New(rand.NewPCG(seed, 0)), map[string]string{}
 	p, _ := newLeveled(t)
 	anyKey := func() string { return fmt.Sprintf("%c%02d", 'a'+rng.IntN(2), rng.IntN(100)) }

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 func TestMatchGlob(t *testing.T) {
@@ -58,8 +60,7 @@ func slowGlob(p, s []byte) bool {
 }
 
 func TestMatchGlobAgreesWithRecursion(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seedtest.New(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	draw := func(alphabet string, n int) []byte {
 		b := make([]byte, rng.IntN(n))

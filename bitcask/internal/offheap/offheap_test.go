@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 func TestClassesFitTightlyAndInOrder(t *testing.T) {
@@ -44,8 +46,7 @@ func TestClassesFitTightlyAndInOrder(t *testing.T) {
 }
 
 func TestBlocksNeverOverlap(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seedtest.New(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	var pool Pool
 	type held struct {

@@ -6,13 +6,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 // TestBatchBringsNoRemovedKeyBack inserts batches while the set changes, beside a map. The keys
 // repeat, are prefixes of each other, and differ only in zeros at their end.
 func TestBatchBringsNoRemovedKeyBack(t *testing.T) {
-	seed := rand.Uint64()
-	t.Log("seed", seed)
+	seed := seedtest.New(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	randomKey := func() string {
 		key := []string{"", "seven..", "eight...", strings.Repeat("x", 200)}[rng.IntN(4)]

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 // TestSetIsASortedMap lets a set grow and shrink beside a map. The keys are prefixes of each other,
@@ -40,8 +42,7 @@ func sourceOf(model map[string]bool) Source {
 }
 
 func compareWithMap(t *testing.T, cut bool) {
-	seed := rand.Uint64()
-	t.Log("seed", seed)
+	seed := seedtest.New(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	beginnings := []string{"", "", "", "a", "svc/web/", strings.Repeat("x", 127), strings.Repeat("x", 5000)}
 	randomKey := func() string {

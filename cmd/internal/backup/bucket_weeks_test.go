@@ -4,15 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/raftcask/raftcask/cmd/internal/backup/bucket"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 // modeled is a cluster, and what its user knows of its backups.
@@ -47,7 +46,7 @@ func TestWeeksOfDrillsAndDisastersRestoreTheExpectedMomentOrRefuse(t *testing.T)
 	if testing.Short() {
 		t.Skip("restores more than a hundred times")
 	}
-	seed, _ := strconv.ParseUint(os.Getenv("RAFTCASK_SEED"), 10, 64)
+	seed := seedtest.New(t)
 	inWorld(t, func(w *world) {
 		m := &weeks{world: w, rng: rand.New(rand.NewPCG(seed, 0)), outcomes: map[string]int{}}
 		defer func() { w.t.Logf("seed %d: %d clusters, %v", seed, len(m.all), m.outcomes) }()

@@ -2,15 +2,14 @@ package bulk
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 // pieces are what keys and values are made of: all that means something in one of the forms.
@@ -18,12 +17,7 @@ var pieces = strings.Split("key,value,name,flags,type,error,kind,reset,header,kv
 	"(list of 3),{,},[,],:,\\,',\",\"\",;,|, ,\t,\n,\r,\r\n,\u00a0,\u2028,\ufeff,\ufffd,\x00,\xff,/", ",")
 
 func seeded(t *testing.T) *rand.Rand {
-	seed, err := strconv.ParseUint(cmp.Or(os.Getenv("RAFTCASK_SEED"), "1"), 10, 64)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Logf("RAFTCASK_SEED=%d", seed)
-	return rand.New(rand.NewPCG(seed, 0))
+	return rand.New(rand.NewPCG(seedtest.New(t), 0))
 }
 
 // randomPairs returns a few keys in order, as export reads them.

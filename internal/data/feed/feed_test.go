@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 // node is a log in memory, and a cluster that it can be cut off from.
@@ -104,8 +105,7 @@ func filterOf(keys, prefixes []string) *Filter {
 // TestReadersGetExactlyTheirChanges lets readers with random filters read, wait and give up while
 // entries arrive.
 func TestReadersGetExactlyTheirChanges(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seedtest.New(t)
 	rng, n := rand.New(rand.NewPCG(seed, 0)), start(t)
 	words := func(most int) (list []string) {
 		for range rng.IntN(most + 1) {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 // through runs fn as one command on a tree from the cache. It saves the tree if fn returns true.
@@ -27,8 +28,7 @@ func (m *memory) through(c *Cache, fn func(t *Tree) (save bool)) {
 // Commands are kept, undone after Save, or given up before it. Their arguments are overwritten
 // afterwards, as a connection's buffer is.
 func TestCacheNeverShowsWhatWasNotStored(t *testing.T) {
-	seed := rand.Uint64()
-	t.Log("seed", seed)
+	seed := seedtest.New(t)
 	for _, keyed := range []bool{false, true} {
 		m, store, cache := &model{T: t, Rand: rand.New(rand.NewPCG(seed, 0)), keyed: keyed, small: true}, newMemory(), &Cache{}
 		for round := range 2000 {

@@ -6,13 +6,12 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 // buffering is change for a tree that makes posts.
@@ -101,11 +100,7 @@ func (p *poster) step(t *Tree) {
 // A crash loses the commands that were not committed, and the cache. A new leader or a rollback
 // loses such commands too, while the cache keeps their nodes.
 func TestTreeWithPostsBehavesLikeASliceAcrossCrashes(t *testing.T) {
-	seed, err := strconv.ParseUint(os.Getenv("RAFTCASK_SEED"), 10, 64)
-	if err != nil {
-		seed = rand.Uint64()
-	}
-	t.Log("seed", seed)
+	seed := seedtest.New(t)
 	withPosts, highest := 0, uint8(0)
 	for _, common := range []int{0, 20, 38} {
 		p := &poster{model: model{T: t, Rand: rand.New(rand.NewPCG(seed, uint64(common))), small: true}, common: common}

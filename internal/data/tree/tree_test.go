@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 type record struct {
@@ -203,8 +204,7 @@ func (m *model) compare(t *Tree, from, to int) {
 }
 
 func TestTreeBehavesLikeASlice(t *testing.T) {
-	seed := rand.Uint64()
-	t.Log("seed", seed)
+	seed := seedtest.New(t)
 	for _, keyed := range []bool{false, true} {
 		m, store := &model{T: t, Rand: rand.New(rand.NewPCG(seed, 0)), keyed: keyed}, newMemory()
 		for round := 0; round < 1000 || len(m.items) > 0; round++ {

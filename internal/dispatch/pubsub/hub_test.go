@@ -17,6 +17,7 @@ import (
 	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/note"
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 // fakeFeed is a log whose entries a test writes. Next sees them only after flow.
@@ -162,8 +163,7 @@ func withHub(t *testing.T, test func(t *testing.T, f *fakeFeed, connect func() *
 }
 
 func TestSubscribersGetExactlyWhatIsPublishedWhileTheyListen(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seedtest.New(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	withHub(t, func(t *testing.T, f *fakeFeed, connect func() *conn) {
 		channels, patterns := []string{"", "a", "ab", "b", "a*"}, []string{"*", "a*", "a?", "ab", `a\*`, "[ab]"}

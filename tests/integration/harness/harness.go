@@ -41,7 +41,6 @@ import (
 	"path/filepath"
 	"reflect"
 	"runtime"
-	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -51,6 +50,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/raftcask/raftcask/internal/rig"
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 // Main sets these variables, and the tests only read them.
@@ -157,15 +157,8 @@ func TempDir(t testing.TB) string {
 // NewRand returns the source of a test's random choices and prints how to repeat them.
 func NewRand(t testing.TB) *rand.Rand {
 	t.Helper()
-	seed := uint64(time.Now().UnixNano())
-	if text := os.Getenv("RAFTCASK_SEED"); text != "" {
-		var err error
-		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
-			t.Fatalf("RAFTCASK_SEED: %v", err)
-		}
-	}
+	seed := seedtest.New(t)
 	seeds.Store(t.Name(), seed)
-	t.Logf("RAFTCASK_SEED=%d", seed)
 	return rand.New(rand.NewPCG(seed, 0))
 }
 

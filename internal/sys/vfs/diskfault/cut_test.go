@@ -11,9 +11,9 @@ import (
 	"sort"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
@@ -204,8 +204,7 @@ func TestPowerCutTakesWhatWasNotSynced(t *testing.T) {
 // TestEngineSurvivesRandomPowerCuts tests the recorder, not the engine. A simulated power cut must
 // not take more than a real one could, so the engine must keep all acknowledged writes.
 func TestEngineSurvivesRandomPowerCuts(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := seedtest.New(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	d := newDisk(t)
 	values := map[string][]byte{}

@@ -6,6 +6,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 // testParser has small limits, so that tests reach them.
@@ -163,8 +165,7 @@ func TestParserAllocatesOnlyForWhatArrived(t *testing.T) {
 
 // TestParserLeavesOldArgumentsAlone: arguments do not change when the parser reads on.
 func TestParserLeavesOldArgumentsAlone(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seedtest.New(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	p := testParser()
 	var want []string
