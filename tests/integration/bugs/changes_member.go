@@ -49,4 +49,8 @@ var memberChanges = []change{
 		{"cluster/member_level.go", `if supported >= promised {`, `if true {`},
 		{"cluster/member_votes.go", `if joins.OK && joins.MaxLevel < level {`, `if false {`},
 	}},
+	// While the secret is rotated, a node drops the packets of nodes that encrypt with the other key.
+	{"gossip-tries-one-key", "cluster/internal/gossip TestNewsSpreadsWhileTheSecretIsRotated", `has not heard`, edits{
+		{"cluster/internal/gossip/screen.go", `range s.ring.GetKeys() {`, `range s.ring.GetKeys()[:1] {`},
+	}},
 }
