@@ -45,4 +45,10 @@ var readChanges = []change{
 	{"reads-without-checksum", "tests/integration TestFlippedBitsAreNeverServed", `GET returned`, edits{
 		{"bitcask/internal/disk/mapping.go", `binary.LittleEndian.Uint32(head); sum != want {`, `binary.LittleEndian.Uint32(head); false {`},
 	}},
+	// A merge closes a file that Preload still uses.
+	{"preload-loses-its-file", "bitcask TestMergeClosesNoFileThatPreloadUses", `that Preload still uses`, edits{
+		{"bitcask/read_cold.go", `defer l.leave()
+	it, seg, err :=`, `l.leave()
+	it, seg, err :=`},
+	}},
 }
