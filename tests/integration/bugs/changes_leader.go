@@ -33,4 +33,8 @@ var leaderChanges = []change{
 	{"votes-in-spite-of-a-promise", "cluster TestLeaseEndsBeforeAnotherLeaderWrites", `the old one reads by its lease`, edits{
 		{"cluster/group_replicas.go", `&& !r.voter.Promised()`, ``},
 	}},
+	// A stopping leader waits for a voter with sorted keys until no time is left for the transfer.
+	{"sort-wait-takes-the-deadline", "cluster TestStoppingLeaderHandsOverAlthoughAllOthersSort", `has used up the time`, edits{
+		{"cluster/leader_sorted.go", `time.Until(deadline)/2`, `time.Until(deadline)`},
+	}},
 }
