@@ -68,4 +68,8 @@ var diskChanges = []change{
 	{"parents-stay-unsynced", "internal/server TestNodeThatWasKilledInItsFirstStartKeepsItsWritesAfterAPowerCut", `the write is lost|never: `, edits{
 		{"bitcask/internal/disk/manifest.go", `_ = fs.SyncDir(up)`, ``},
 	}},
+	// After a power loss, sealed segments take their preallocated space again.
+	{"seal-skips-its-sync", "bitcask TestSealedSegmentsWasteNoDiskAfterAPowerLoss", `bytes of the disk, but holds`, edits{
+		{"bitcask/log_append.go", `syncSegment(a.active, math.MaxInt64); err != nil`, `syncSegment(a.active, a.allocated); err != nil`},
+	}},
 }
