@@ -11,7 +11,7 @@ var memberChanges = []change{
 		{"cluster/member_bootstrap.go", `|| !b.succeeded(silent) {`, `|| true {`},
 	}},
 	// A removal is not refused when the remaining voters could not commit writes (consul #5922).
-	{"quorum-may-shrink", "cluster TestRemovalThatWouldLoseQuorumIsRefused", `administer_test.go:\d+: `, edits{
+	{"quorum-may-shrink", "cluster TestRemovalThatWouldLoseQuorumIsRefused", `member_admin_test.go:\d+: `, edits{
 		{"cluster/member_admin.go", `if err := c.checkRemoval(id); err != nil {`, `if err := c.checkRemoval(id); err != nil && false {`},
 	}},
 	// A node is told that it was removed before its removal is committed.
