@@ -12,6 +12,7 @@ linters:
     - durationcheck # time.Duration times time.Duration
     - errcheck
     - errorlint # errors are compared with errors.Is/As, never by text or identity
+    - forbidigo
     - gocritic
     - govet
     - ineffassign
@@ -39,6 +40,10 @@ linters:
         - fmt.Fprintln
         - (*strings.Builder).WriteString
         - (*bytes.Buffer).Write
+    forbidigo:
+      forbid:
+        - pattern: ^synctest\.Test$
+          msg: use vtime.Test, which also works under the race detector
     gocritic:
       disabled-checks:
         - appendAssign # x = append(y[:n:n], …) copies on purpose; forgotten results are caught by the compiler
@@ -97,6 +102,9 @@ linters:
   exclusions:
     generated: strict
     rules:
+      - path: (internal/rig/vtime|tests/sim/world)/
+        linters: [forbidigo]
+        # These two packages make the bubbles of all other tests.
       - path: _test\.go
         linters: [bodyclose, errcheck]
         text: "(Close|RemoveAll|response body)"

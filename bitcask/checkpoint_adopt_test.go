@@ -14,6 +14,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
@@ -113,7 +114,7 @@ func TestSnapshotThatFailedItsCheckIsRefused(t *testing.T) {
 
 // TestReadThatBeganBeforeAnAdoptionIsAnswered: the old files stay until the read is done.
 func TestReadThatBeganBeforeAnAdoptionIsAnswered(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		var s *Store
 		var in *Staging
 		reading, adopted := false, make(chan error, 1)
@@ -259,7 +260,7 @@ func TestAdoptionNeedsNoMemoryForASecondKeydir(t *testing.T) {
 }
 
 func TestAdoptionThatCannotLoadItsKeysDeniesNoKey(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		s, mem, err := adoptWhileWatching(t, func(*Store, *keydir.Keydir) *simdisk.Fault { return &simdisk.Fault{Err: syscall.EIO} })
 		if !errors.Is(err, ErrCorrupt) || !errors.Is(s.Poisoned(), ErrCorrupt) {
 			t.Errorf("Adopt returns %v, and Poisoned %v", err, s.Poisoned())
@@ -273,7 +274,7 @@ func TestAdoptionThatCannotLoadItsKeysDeniesNoKey(t *testing.T) {
 }
 
 func TestUnreadableSnapshotLeavesTheStoreAsItIs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		fs, bad := breakable(simdisk.NewMem(), simdisk.Fault{Err: syscall.EIO}, func(op simdisk.Op) bool { return op.Kind == simdisk.OpRead })
 		s := mustOpen(t, replicatedOptions(fs))
 		fillReplicated(t, s, 3, 0)
@@ -292,7 +293,7 @@ func TestUnreadableSnapshotLeavesTheStoreAsItIs(t *testing.T) {
 // TestSettingsAndCountsDoNotWaitForAnAdoption: a node needs them to pass commands on, and to tell its
 // status. All other reads must wait, and never see a part of the keys.
 func TestSettingsAndCountsDoNotWaitForAnAdoption(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		var s *Store
 		var loading sync.Once
 		var readers sync.WaitGroup

@@ -6,10 +6,10 @@ import (
 	"io"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
@@ -103,7 +103,7 @@ func TestMergesWaitForTheirWindowAndKeepNoReserveIfToldSo(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		fs := simdisk.NewMem()
 		o := tinyOptions(fs)
 		o.Merge = MergePolicy{Window: MergeWindow{From: 23 * time.Hour, To: time.Hour}, ReserveBytes: -1}

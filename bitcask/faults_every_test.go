@@ -8,8 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
@@ -115,7 +115,7 @@ func (r *faultRun) run(fs vfs.FS) {
 // are there. To save time, only "make crash" tries all operations; other runs of the test try one
 // in sixty.
 func TestEveryOperationFailsOnceAndForEver(t *testing.T) {
-	synctest.Test(t, failEveryOperation) // a read that fails is repeated for a second
+	vtime.Test(t, failEveryOperation) // a read that fails is repeated for a second
 }
 
 func failEveryOperation(t *testing.T) {

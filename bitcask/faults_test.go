@@ -9,10 +9,10 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
@@ -117,7 +117,7 @@ func TestRefusedWriteIsNotThereAfterAPowerLoss(t *testing.T) {
 func TestUnreadableSegmentDoesNotStopTheMergesOfOthers(t *testing.T) {
 	for name, merge := range bothMerges {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { mergeAroundUnreadable(t, merge) })
+			vtime.Test(t, func(t *testing.T) { mergeAroundUnreadable(t, merge) })
 		})
 	}
 }

@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
@@ -55,7 +55,7 @@ var everyReader = map[string]func(t *testing.T, s *Store) error{
 func withFailingReads(t *testing.T, cause error, length time.Duration, judge func(t *testing.T, s *Store, read func() error)) {
 	for name, read := range everyReader {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			vtime.Test(t, func(t *testing.T) {
 				fs, bad := breakable(simdisk.NewMem(), simdisk.Fault{Err: cause}, func(op simdisk.Op) bool { return op.Kind == simdisk.OpRead })
 				s := mustOpen(t, replicatedOptions(fs))
 				fillReplicated(t, s, 40, 0)
@@ -101,7 +101,7 @@ func TestLackOfMemoryIsNoDamage(t *testing.T) {
 }
 
 func TestBadSectorHoldsUpOnlyItsFirstReader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		fs, bad := breakable(simdisk.NewMem(), simdisk.Fault{Err: syscall.EIO}, func(op simdisk.Op) bool { return op.Kind == simdisk.OpRead })
 		s := mustOpen(t, tinyOptions(fs))
 		must(t, s.Put([]byte("k"), []byte("v")))
@@ -122,7 +122,7 @@ func TestBadSectorHoldsUpOnlyItsFirstReader(t *testing.T) {
 
 // The reads fail from each of Open's reads on: for a moment, or for good.
 func TestOpenTellsAPassingReadErrorFromDamage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		mem := simdisk.NewMem()
 		s := mustOpen(t, tinyOptions(mem))
 		for i := range 12 {

@@ -11,10 +11,10 @@ import (
 	"slices"
 	"strconv"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
@@ -361,7 +361,7 @@ func TestEntryOfACutLogIsThereOrIsNot(t *testing.T) {
 // TestStoreAtRestTellsWhatIsCommitted: when a store is at rest, its files show everything that was
 // acknowledged. Before that, a reader of the files learns how many entries are not shown.
 func TestStoreAtRestTellsWhatIsCommitted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		fs := simdisk.NewMem()
 		o := replicatedOptions(fs)
 		o.noCommitNotes = false

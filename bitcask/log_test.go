@@ -4,9 +4,9 @@ import (
 	"errors"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
@@ -59,7 +59,7 @@ func TestHalfAFrameThatStaysEndsAllWrites(t *testing.T) {
 
 // TestIntervalStoreLosesNoMoreThanItsInterval: older writes survive a power loss.
 func TestIntervalStoreLosesNoMoreThanItsInterval(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		rng, fs := seeded(t), simdisk.NewMem()
 		o := tinyOptions(fs)
 		o.Durability, o.SyncInterval = Interval, time.Second

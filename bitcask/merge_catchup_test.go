@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
@@ -47,7 +47,7 @@ func TestStoreThatIsOpenOnlyBrieflyStaysSmall(t *testing.T) {
 	for name, program := range programs {
 		for _, closes := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s, closes: %t", name, closes), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				vtime.Test(t, func(t *testing.T) {
 					mem, want := simdisk.NewMem(), map[string]string{}
 					for run := range runs {
 						time.Sleep(time.Hour)
@@ -84,7 +84,7 @@ func TestStoreThatIsOpenOnlyBrieflyStaysSmall(t *testing.T) {
 // TestCloseDoesALimitedAmountOfWork: a store with much garbage shrinks over several runs. After
 // that, opening and closing it merges nothing.
 func TestCloseDoesALimitedAmountOfWork(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		o := briefOptions(simdisk.NewMem())
 		o.SegmentBytes, o.Merge.Disabled = 16<<10, true
 		s := mustOpen(t, o)
@@ -109,7 +109,7 @@ func TestCloseDoesALimitedAmountOfWork(t *testing.T) {
 }
 
 func TestCloseMakesTheMissingHints(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		mem := simdisk.NewMem()
 		s := mustOpen(t, briefOptions(mem))
 		fillKeys(t, s, 1200)
@@ -125,7 +125,7 @@ func TestCloseMergesOnlyWhatThePolicyAllows(t *testing.T) {
 		"disabled":           func(o *Options) { o.Merge.Disabled = true },
 		"outside its window": func(o *Options) { o.Merge.Window = MergeWindow{From: time.Hour, To: 2 * time.Hour} },
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			o := briefOptions(simdisk.NewMem())
 			o.Now = func() time.Time { return time.Date(2020, 1, 1, 12, 0, 0, 0, time.Local) }
 			change(o)
@@ -140,7 +140,7 @@ func TestCloseMergesOnlyWhatThePolicyAllows(t *testing.T) {
 
 // TestCloseReportsAFailedSyncOfItsMerge: that sync was also the one for the unsynced puts.
 func TestCloseReportsAFailedSyncOfItsMerge(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		fs, broken := breakable(simdisk.NewMem(), simdisk.Fault{Err: syscall.EIO}, func(op simdisk.Op) bool { return op.Kind == simdisk.OpSync })
 		o := briefOptions(fs)
 		o.Durability = Never
@@ -154,7 +154,7 @@ func TestCloseReportsAFailedSyncOfItsMerge(t *testing.T) {
 }
 
 func TestBriefRunsGetOverAFullDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		mem := simdisk.NewMem()
 		o := briefOptions(mem)
 		o.SegmentBytes = 64 << 10
@@ -180,7 +180,7 @@ func TestBriefRunsGetOverAFullDisk(t *testing.T) {
 }
 
 func TestPowerLossWhileCloseMergesLosesNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		rng, mem := seeded(t), simdisk.NewMem()
 		var crashes []*simdisk.Mem
 		var s *Store
@@ -208,7 +208,7 @@ func TestPowerLossWhileCloseMergesLosesNothing(t *testing.T) {
 
 // TestBusyWriterDoesNotKeepCloseMerging: the program stops its writers by closing the store.
 func TestBusyWriterDoesNotKeepCloseMerging(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		var s *Store
 		var closing atomic.Bool
 		var last error
@@ -229,7 +229,7 @@ func TestBusyWriterDoesNotKeepCloseMerging(t *testing.T) {
 }
 
 func TestCloseDoesNotWaitForASyncPerThousandExpiredKeys(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		mem := simdisk.NewMem()
 		o := briefOptions(mem)
 		o.SegmentBytes = 4 * mib
@@ -251,7 +251,7 @@ func TestCloseDoesNotWaitForASyncPerThousandExpiredKeys(t *testing.T) {
 
 // TestCloseReportsPutsThatABackgroundSyncHasLost: no other call has told the program.
 func TestCloseReportsPutsThatABackgroundSyncHasLost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		fs, broken := breakable(simdisk.NewMem(), simdisk.Fault{Err: syscall.EIO}, func(op simdisk.Op) bool { return op.Kind == simdisk.OpSync })
 		o := briefOptions(fs)
 		o.Durability = Interval

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
@@ -24,7 +25,7 @@ func TestMergesAtStartAreNoStorm(t *testing.T) {
 		seal(t, before)
 	}
 	must(t, before.Close())
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		var bytes atomic.Int64
 		counted := simdisk.NewFaulty(fs, func(op simdisk.Op) *simdisk.Fault {
 			if op.Kind == simdisk.OpRead && op.Len > disk.SegmentHeaderBytes {

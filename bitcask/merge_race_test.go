@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
@@ -174,7 +175,7 @@ func TestValueIsThereBeforeAndAfterACrashDuringItsReplacement(t *testing.T) {
 }
 
 func TestMergeReportsNoFullDiskAfterAnotherMergeHasMadeRoom(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		var full atomic.Bool
 		s := mustOpen(t, tinyOptions(simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
 			if op.Kind == simdisk.OpCreate && full.Load() {

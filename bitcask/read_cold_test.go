@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // Preload holds no reference to a segment. Still, a merge must not close the file meanwhile. If
 // Preload were just mapping it, the map would stay, and so would the disk space of the file.
 func TestMergeClosesNoFileThatPreloadUses(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		var mapping, closed atomic.Bool
 		resume := make(chan struct{})
 		s := mustOpen(t, tinyOptions(simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
@@ -23,7 +24,7 @@ func TestWaitEndsWhenThoseWhoWereInsideHaveLeft(t *testing.T) {
 			return l
 		},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			var r readers
 			r.wait() // nobody is there
 			first := enter(&r)

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
@@ -28,7 +28,7 @@ func halfScrubbed(t *testing.T) (*Store, *Options) {
 }
 
 func TestScrubKeepsNoDeletedDataOnDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		s, o := halfScrubbed(t)
 		defer s.Close()
 		for i := range scrubbedKeys {
@@ -45,7 +45,7 @@ func TestScrubKeepsNoDeletedDataOnDisk(t *testing.T) {
 }
 
 func TestScrubGoesOnAfterARestart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		s, o := halfScrubbed(t)
 		first := s.Stats().Scrub.Bytes
 		must(t, s.Close())

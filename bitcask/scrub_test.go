@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
@@ -137,7 +138,7 @@ func TestScrubReadsWhatOnlyACheckpointKeeps(t *testing.T) {
 // TestScrubKeepsItsBudget: a pass in the background reads no faster than its budget allows, and one
 // pass begins in each interval.
 func TestScrubKeepsItsBudget(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		o := tinyOptions(simdisk.NewMem())
 		o.SegmentBytes = 1 << 20
 		o.Scrub = ScrubPolicy{BytesPerSecond: 64 << 10, Interval: time.Hour}

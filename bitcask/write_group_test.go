@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
@@ -31,7 +32,7 @@ func slowSyncs(fs vfs.FS) (_ vfs.FS, writes *atomic.Int64) {
 
 // TestWritersShareAWriteAndASync: two groups that took turns would have 32 writers each.
 func TestWritersShareAWriteAndASync(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		const writers, each = 64, 50
 		fs, writes := slowSyncs(simdisk.NewMem())
 		o := tinyOptions(fs)
@@ -58,7 +59,7 @@ func TestWritersShareAWriteAndASync(t *testing.T) {
 }
 
 func TestLoneWriterWaitsOnlyForItsSync(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		fs, _ := slowSyncs(simdisk.NewMem())
 		s, began := mustOpen(t, tinyOptions(fs)), time.Now()
 		for range 10 {
@@ -92,7 +93,7 @@ func putAsGroup(t *testing.T, s *Store, before func(), values ...string) []error
 
 // TestValueThatFindsNoRoomFailsAlone also has a group that spans several segments.
 func TestValueThatFindsNoRoomFailsAlone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		rng, mem := seeded(t), simdisk.NewMem()
 		fs, _ := slowSyncs(mem)
 		s, medium := mustOpen(t, tinyOptions(fs)), strings.Repeat("m", 1200)
@@ -109,7 +110,7 @@ func TestValueThatFindsNoRoomFailsAlone(t *testing.T) {
 }
 
 func TestFailedSyncFailsItsWholeGroup(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		slow, _ := slowSyncs(simdisk.NewMem())
 		fs, broken := breakable(slow, simdisk.Fault{Err: syscall.EIO}, func(op simdisk.Op) bool { return op.Kind == simdisk.OpSync })
 		s := mustOpen(t, tinyOptions(fs))

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 func newDemo(t *testing.T) *Client {
@@ -82,7 +84,7 @@ func TestCallsOnCollections(t *testing.T) {
 }
 
 func TestPopReturnsWhatTheNodeTookAfterTheContextEnded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		nodes := newBubble(t, 1)
 		c := newClient(t, nodes, func(o *Options) { o.AttemptTimeout = 3 * time.Second })
 		nodes[0].replies("BLPOP", late(900*time.Millisecond, "*2\r\n"+bulk("jobs")+bulk("job")))
@@ -95,7 +97,7 @@ func TestPopReturnsWhatTheNodeTookAfterTheContextEnded(t *testing.T) {
 }
 
 func TestWaitersLeaveConnectionsForOtherCalls(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		nodes := newBubble(t, 1)
 		c := newClient(t, nodes, func(o *Options) { o.PoolSize, o.AttemptTimeout = 1, 3*time.Second })
 		nodes[0].answer(func(args []string) string {

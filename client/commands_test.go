@@ -11,10 +11,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/client/internal/demo"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 func TestCommandsOnTheWire(t *testing.T) {
@@ -138,7 +138,7 @@ func TestMethodsDoWhatTheySay(t *testing.T) {
 }
 
 func TestObserverSeesEachCall(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		f := newBubble(t, 1)[0]
 		var calls []string
 		c := newClient(t, []*fakeNode{f}, func(o *Options) {

@@ -5,15 +5,15 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/client/internal/renewal"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // The node answers in order, so whatever is behind the script on its connection has no answer.
 func TestLongCommandHoldsUpNoOtherWriteOfItsClient(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		nodes := newBubble(t, 1)
 		var script string // its slot
 		nodes[0].answer(func(args []string) string {
@@ -50,7 +50,7 @@ func TestLongCommandHoldsUpNoOtherWriteOfItsClient(t *testing.T) {
 }
 
 func TestReadThatTakesLongerThanOneTryGetsItsAnswer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		nodes := newBubble(t, 1)
 		slow := late(5*time.Second, ":7\r\n")
 		nodes[0].replies("EVAL_RO", slow, slow, slow, slow)
@@ -63,7 +63,7 @@ func TestReadThatTakesLongerThanOneTryGetsItsAnswer(t *testing.T) {
 // failOver lets a write hang at the leader, and the first follower win the election. Before that,
 // trouble changes what the client knows of this follower.
 func failOver(t *testing.T, trouble func(nodes *topology, next *node)) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		const election = 700 * time.Millisecond
 		nodes := newBubble(t, 3)
 		c := newClient(t, nodes)
@@ -109,7 +109,7 @@ func TestWriteGoesOnAtALeaderThatWasLongDown(t *testing.T) {
 // first follower begins at the same time. Only the second follower is of use.
 func keepLock(t *testing.T, trouble func(follower *fakeNode)) {
 	for turn := range 3 {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			const ttl = 3 * time.Second
 			nodes := newBubble(t, 3)
 			c := newClient(t, nodes)
@@ -157,7 +157,7 @@ func TestRenewalLeavesANodeThatRefusesAtOnce(t *testing.T) {
 
 // The machine has lost the connection with its power, and the client's system has not found out.
 func TestWriteGoesOnWhenARebootedLeaderIsElectedAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		const election = 700 * time.Millisecond
 		nodes, lost := newBubble(t, 3), false
 		script := func(args []string) string {

@@ -13,12 +13,13 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 func TestAllNodesDownIsADefiniteNo(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		nodes := newBubble(t, 3)
 		c := newClient(t, nodes)
 		for _, n := range nodes {
@@ -131,7 +132,7 @@ func (c narrow) Write(p []byte) (int, error) {
 }
 
 func TestLongValueIsCertainWhileANodeStops(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		f := newBubble(t, 1)[0]
 		f.replies("LEAVE", leave)
 		var broken atomic.Bool
@@ -155,7 +156,7 @@ func TestLongValueIsCertainWhileANodeStops(t *testing.T) {
 }
 
 func TestRefusedConnectionIsNotAnUnknownWrite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		nodes := newBubble(t, 2)
 		nodes[0].greeting = "-ERR max number of clients reached\r\n"
 		c := newClient(t, nodes)
@@ -216,7 +217,7 @@ func TestNodeWithoutTheNewPasswordIsPassedBy(t *testing.T) {
 // A paused process accepts connections and answers nothing. Such a node may delay a call by
 // DialTimeout, but must not leave a write with an unknown outcome.
 func TestHangingNodeIsPassedBy(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		nodes := newBubble(t, 2)
 		nodes[1].lead()
 		nodes[0].answer(func([]string) string { return hang })
@@ -359,7 +360,7 @@ func certificate() (tls.Certificate, *x509.CertPool) {
 
 func TestTLSProtectsTheConnection(t *testing.T) {
 	cert, roots := certificate()
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		f := newBubble(t, 1)[0]
 		f.stop()
 		f.tls = &tls.Config{Certificates: []tls.Certificate{cert}}

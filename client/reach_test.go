@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // These tests use the clock of testing/synctest, so a slow machine makes no difference.
@@ -30,7 +32,7 @@ func blackhole(lost ...*fakeNode) func(*Options) {
 }
 
 func TestDeadFirstAddressDelaysNoCall(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		nodes := newBubble(t, 3)
 		nodes[1].lead()
 		begin := time.Now()
@@ -46,7 +48,7 @@ func TestDeadFirstAddressDelaysNoCall(t *testing.T) {
 // A client that uses a tunnel or a forwarded port cannot reach the addresses that the nodes
 // advertise.
 func TestOneReachableNodeIsEnough(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		nodes := newBubble(t, 3)
 		nodes[1].lead()
 		c := newClient(t, nodes[:1], blackhole(nodes[1:]...))
@@ -67,7 +69,7 @@ func TestOneReachableNodeIsEnough(t *testing.T) {
 func hangAll(f *fakeNode) { f.answer(func([]string) string { return hang }) }
 
 func TestHungFollowerDoesNotStallStaleReads(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		nodes := newBubble(t, 3)
 		for _, n := range nodes {
 			n.answer(func(args []string) string {
@@ -104,7 +106,7 @@ func TestHungFollowerDoesNotStallStaleReads(t *testing.T) {
 // Writes must go to the next leader as soon as there is one, and not to followers, which could
 // forward them to the old leader.
 func TestHungLeaderCostsNoMoreThanTheElection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		nodes := newBubble(t, 3)
 		c := newClient(t, nodes)
 		findAll(t, c, nodes)
@@ -146,7 +148,7 @@ func TestHungLeaderCostsNoMoreThanTheElection(t *testing.T) {
 // Followers forward writes to a dead leader until they notice its death. Such a write would have an
 // unknown outcome.
 func TestKilledLeaderLeavesNoLaterWriteUnknown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		nodes := newBubble(t, 3)
 		c := newClient(t, nodes)
 		findAll(t, c, nodes)
@@ -208,7 +210,7 @@ func TestNothingIsSentForEmptyLists(t *testing.T) {
 // small one. Before this was fixed, the client gave up too early, and nobody knew whether the value
 // was stored.
 func TestLargeWriteHasTheTimeThatANodeGivesIt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		f := newBubble(t, 1)[0]
 		f.replies("SET", late(4*time.Second, "+OK\r\n"))
 		if err := newClient(t, []*fakeNode{f}).Set(t.Context(), "k", make([]byte, 30<<20)); err != nil {

@@ -8,11 +8,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/rig/seedtest"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 const (
@@ -113,7 +113,7 @@ func TestOtherErrorsAreFinal(t *testing.T) {
 func TestWriteWithUnknownOutcomeIsSentOnce(t *testing.T) {
 	for name, reply := range map[string]string{"answered UNKNOWN": notKnown, "cut": cut, "no answer": hang, "garbage": "what?\r\n"} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			vtime.Test(t, func(t *testing.T) {
 				nodes := newBubble(t, 3)
 				var mu sync.Mutex
 				writes := 0
@@ -153,7 +153,7 @@ func TestWriteWithUnknownOutcomeIsSentOnce(t *testing.T) {
 // TestNoLeaderIsADefiniteNoWhenTimeIsUp: the SDK must not begin a try that cannot be answered in
 // time. The unknown outcome of that try would hide the definite answer to the previous one.
 func TestNoLeaderIsADefiniteNoWhenTimeIsUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		f := newBubble(t, 1)[0]
 		f.answer(func(args []string) string {
 			if args[0] != "SET" {
@@ -223,7 +223,7 @@ func TestRetryUnknownRepeatsWhatSets(t *testing.T) {
 func TestRepeatedWriteStaysUnknown(t *testing.T) {
 	for name, later := range map[string]string{"refused for a while": tryAgain, "refused for good": "-ERR no\r\n"} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			vtime.Test(t, func(t *testing.T) {
 				f := newBubble(t, 1)[0]
 				first := true
 				f.answer(func(args []string) string {
@@ -248,7 +248,7 @@ func TestRepeatedWriteStaysUnknown(t *testing.T) {
 }
 
 func TestReadIsTriedUntilAnswered(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		f := newBubble(t, 1)[0]
 		c := newClient(t, []*fakeNode{f}, func(o *Options) { o.AttemptTimeout = 100 * time.Millisecond })
 		if err := c.Set(context.Background(), "k", []byte("v")); err != nil {

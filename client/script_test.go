@@ -4,10 +4,10 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/client/internal/demo"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // TestDeepAnswerOfAScriptArrives: before this was fixed, a deeply nested answer ended the
@@ -43,7 +43,7 @@ func TestDeepAnswerOfAScriptArrives(t *testing.T) {
 // TestScriptThatIsNotKnownHasOneTimeout: before this was fixed, EVALSHA and EVAL had a time-out
 // each, so the call could take twice as long.
 func TestScriptThatIsNotKnownHasOneTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		f := newBubble(t, 1)[0]
 		f.answer(func(args []string) string {
 			switch args[0] {

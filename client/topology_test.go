@@ -7,8 +7,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 func (c *Client) leader() string {
@@ -161,7 +162,7 @@ func TestManyAddressesAreNotRemembered(t *testing.T) {
 }
 
 func TestNodeThatCannotBeReachedIsLeftAloneForLonger(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		c, err := New(Options{Addrs: []string{"a:1", "b:1"}})
 		if err != nil {
 			t.Fatal(err)
@@ -214,7 +215,7 @@ func FuzzInfo(f *testing.F) {
 // After a recovery, the old nodes may come back beside the new cluster. They don't have its keys,
 // so the client must not ask them.
 func TestKeyIsNotReportedMissingByAnotherCluster(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		nodes := newBubble(t, 3)
 		ours, others := nodes[0], nodes[1:]
 		separate(others)
@@ -245,7 +246,7 @@ func TestKeyIsNotReportedMissingByAnotherCluster(t *testing.T) {
 // Before this was fixed, a new client stayed with the cluster of the first node that it reached,
 // even if that was the old cluster.
 func TestNewClientDoesNotBeginWithAClusterThatWasRecovered(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		nodes := newBubble(t, 3)
 		old, ours := nodes[:2], nodes[2]
 		separate(nodes[2:])
@@ -288,7 +289,7 @@ func TestCallsStayInTheirCluster(t *testing.T) {
 		"Redis at the address of a node":   {},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			vtime.Test(t, func(t *testing.T) {
 				nodes := newBubble(t, 2)
 				ours, other := nodes[0], nodes[1]
 				separate(nodes[1:])

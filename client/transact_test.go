@@ -5,10 +5,10 @@ import (
 	"strconv"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/client/internal/demo"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // add reads a number and writes its successor.
@@ -77,7 +77,7 @@ func TestTransactionIsRepeatedUntilItIsApplied(t *testing.T) {
 }
 
 func TestTransactionIsAppliedByASlowNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		f := newBubble(t, 1)[0]
 		f.answer(func(args []string) string {
 			switch args[0] {

@@ -2,11 +2,12 @@ package client
 
 import (
 	"testing"
-	"testing/synctest"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 func TestReadsStayInTheirZoneWhileANodeThereAnswers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		nodes := newBubble(t, 4)
 		nodes[2].zone, nodes[3].zone = "here", "here"
 		c := newClient(t, nodes, func(o *Options) { o.Zone = "here" })

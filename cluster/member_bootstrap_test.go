@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/google/uuid"
@@ -21,6 +20,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
 	"github.com/raftcask/raftcask/internal/rig/seedtest"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
@@ -528,7 +528,7 @@ func TestLostFounderThatReturnsLeavesOneCluster(t *testing.T) {
 	}
 	seed := seedtest.New(t)
 	for round := range rounds {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			f := newFoundry(t, "a", "b", "c", "x", "z")
 			if round%2 == 0 {
 				f = loneFounder(t)

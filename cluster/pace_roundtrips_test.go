@@ -2,12 +2,13 @@ package cluster
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 func TestRoundTripFollowsTheRouteAndNotTheLoad(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		const ms = time.Millisecond
 		var peers peerTimes
 		for _, step := range []struct {

@@ -6,13 +6,13 @@ import (
 	"strconv"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft/disklog"
 	"github.com/raftcask/raftcask/internal/data/feed"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
@@ -114,7 +114,7 @@ func TestWatcherLeavesALeaderWhoseDiskHangs(t *testing.T) {
 }
 
 func TestRenewalThatWaitedForASlowLeaderOutlastsTheDialsOfADistantOne(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		held := heldSlack{trip: 300 * time.Millisecond}
 		held.follow(time.Minute, false)
 		if time.Sleep(3 * time.Second); held.follow(0, false) != time.Minute {
@@ -127,7 +127,7 @@ func TestRenewalThatWaitedForASlowLeaderOutlastsTheDialsOfADistantOne(t *testing
 }
 
 func TestRenewalThatWaitedForASlowLeaderOutlastsASplitVote(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		var held heldSlack
 		held.follow(time.Minute, false)
 		for range 5 {

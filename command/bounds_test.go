@@ -6,12 +6,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/commandtest"
 	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // TestBitOpOfManyMissingKeysEnds would take hours if BITOP padded each source.
@@ -40,7 +40,7 @@ func (onePage) Scan(_ uint64, _ int, fn func([]byte, command.Meta)) uint64 {
 }
 
 func TestKeysStopsMatchingWhenTheTimeIsOver(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		b := command.Bound(onePage{commandtest.New()}, "transaction", time.Second/2)
 		if n := run(t, b, "KEYS ?a*").Len(); n > 2 || b.Refusal() == nil {
 			t.Errorf("%d keys were matched, and the refusal is %v", n, b.Refusal())

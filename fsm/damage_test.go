@@ -8,12 +8,12 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
@@ -21,7 +21,7 @@ import (
 // Before this was fixed, a node that met a damaged log entry ended with raft's panic and a stack
 // trace. It could not say what was damaged.
 func TestDamagedLogEntryStopsTheNodeBeforeRaftPanics(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		var rotten atomic.Bool
 		fs := simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
 			if op.Kind == simdisk.OpRead && rotten.Load() && strings.HasSuffix(op.Name, ".seg") {

@@ -4,9 +4,9 @@ import (
 	"io"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
@@ -24,7 +24,7 @@ func TestSnapshotYieldsOnlyToWritersThatItCanOutrun(t *testing.T) {
 		"the log will soon be too long": {true, 100, 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			vtime.Test(t, func(t *testing.T) {
 				n := openOn(t, simdisk.NewMem(), "db")
 				n.fill(t, 1, 10)
 				n.takeSnapshot(t, 10)

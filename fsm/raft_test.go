@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
@@ -36,7 +37,7 @@ type follower struct {
 // of them.
 func withLeader(t *testing.T, last uint64, test func(t *testing.T, leader *node)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		leader := open(t, t.TempDir())
 		leader.fill(t, 1, last)
 		leader.takeSnapshot(t, last)
@@ -217,7 +218,7 @@ func TestNothingIsMissingAfterAFullDisk(t *testing.T) {
 // still used that configuration: it counted votes and acknowledgments by a membership that is in no
 // log, and based the next change on it.
 func TestConfigurationThatWasNotStoredIsForgotten(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		disk, full := breakable(syscall.ENOSPC, simdisk.OpWrite)
 		f := startFollower(t, disk)
 		must(t, f.raft.BootstrapCluster(raft.Configuration{Servers: []raft.Server{{ID: "f", Address: "f"}}}).Error())
@@ -240,7 +241,7 @@ func TestConfigurationThatWasNotStoredIsForgotten(t *testing.T) {
 // TestEntryIsToldBeforeItIsVisible: raft passes on the payload itself, not a copy. The proposer
 // recognizes its entries by that.
 func TestEntryIsToldBeforeItIsVisible(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		f := startFollower(t, simdisk.NewMem())
 		data, told := command(0, 0, 0, "k", "v").Data, false
 		f.fsm.OnCommit = func(logs []*raft.Log) {
@@ -350,7 +351,7 @@ func TestNodeWhoseSyncFailedStopsOverASnapshot(t *testing.T) {
 // second of them. Before this was fixed, raft missed the configuration in the two stored entries.
 // So the node could win an election with two of three votes, although there were five voters.
 func TestNoConfigurationIsMissedAfterAFullDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		members := func(index uint64, ids ...raft.ServerID) *raft.Log {
 			var c raft.Configuration
 			for _, id := range ids {

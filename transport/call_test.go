@@ -12,9 +12,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/network/simnet"
 )
 
@@ -330,7 +330,7 @@ func BenchmarkCall(b *testing.B) {
 // TestAnswerThatTakesAllItsTimeArrives: the leader gives up a batch at the deadline of the batch,
 // and then needs a moment to answer. The caller must wait for this answer.
 func TestAnswerThatTakesAllItsTimeArrives(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		machine := simnet.New(1).Start(netip.MustParseAddr("127.0.0.1"))
 		server, caller := serving(t, KindForward, func(ctx context.Context, _ Hello, _ []byte) ([]byte, error) {
 			<-ctx.Done()
@@ -364,7 +364,7 @@ func overLink(t *testing.T, kind Kind, change func(n *simnet.Net, from, to netip
 }
 
 func TestSimultaneousControlCallsPassALinkThatLosesLargePackets(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		call := overLink(t, KindControl, func(n *simnet.Net, from, to netip.Addr) { n.DropLarge(from, to) })
 		var calls sync.WaitGroup
 		for range 100 {
@@ -379,7 +379,7 @@ func TestSimultaneousControlCallsPassALinkThatLosesLargePackets(t *testing.T) {
 }
 
 func TestLongRequestOnASlowLinkHoldsUpNoOther(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		call := overLink(t, KindForward, func(n *simnet.Net, from, to netip.Addr) { n.Limit(from, to, 1<<20) })
 		long := make(chan error)
 		go func() { long <- call(8 << 20) }()

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -35,7 +36,7 @@ func pipeConn(t *testing.T, p *Peer, conn net.Conn) *callConn {
 // overPipe runs a test with a connection for calls and the other end of its pipe.
 func overPipe(t *testing.T, test func(t *testing.T, c *callConn, theirs net.Conn)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p := pipePeer(t)
 		ours, theirs := net.Pipe()
 		test(t, pipeConn(t, p, ours), theirs)
@@ -77,7 +78,7 @@ func TestQueuedRequestOfABrokenConnectionIsNotSent(t *testing.T) {
 }
 
 func TestCanceledQueuedRequestIsNeverWritten(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p := pipePeer(t)
 		ours, theirs := net.Pipe()
 		c := pipeConn(t, p, ours)
@@ -177,7 +178,7 @@ func TestSilentPeerIsGivenUp(t *testing.T) {
 }
 
 func TestOwnPauseMakesNoOutcomeUnknown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		var c callConn
 		sent := time.Now()
 		c.silentSince.Store(&sent)
@@ -193,7 +194,7 @@ func TestOwnPauseMakesNoOutcomeUnknown(t *testing.T) {
 
 // TestPeerThatReadsNothingIsGivenUp: otherwise the answers to its requests would wait for ever.
 func TestPeerThatReadsNothingIsGivenUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		ours, _ := net.Pipe()
 		o := newOutbox(KindForward)
 		must(t, o.push(nil, frame{id: 1}))
@@ -243,7 +244,7 @@ func TestSlowConfirmationHoldsUpNoProbeAndNoOtherCall(t *testing.T) {
 
 func TestHandlerThatWasStoppedGivesNoAnswer(t *testing.T) {
 	for what, callTimeout := range map[string]time.Duration{"the caller's timeout": time.Millisecond, "the peer": 0} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			p := pipePeer(t)
 			ours, theirs := net.Pipe()
 			go p.serveCalls(ours, io.NopCloser(nil), Hello{NodeID: "n2"}, func(ctx context.Context, _ Hello, _ []byte) ([]byte, error) {
@@ -277,7 +278,7 @@ func TestRequestThatArrivesLateIsNotHandled(t *testing.T) {
 		callTimeout * 95 / 100:  true, // the refusal reaches a caller who still waits
 		callTimeout * 105 / 100: false,
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			p := pipePeer(t)
 			ours, theirs := net.Pipe()
 			line := &slowConn{Conn: ours}
@@ -341,7 +342,7 @@ func (c tricklingConn) Read(b []byte) (int, error) {
 }
 
 func TestLongRequestOnASlowLinkKeepsItsConnection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p := pipePeer(t)
 		ours, theirs := net.Pipe()
 		p.start(func() {

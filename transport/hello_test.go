@@ -12,10 +12,11 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 func TestHandshakeKeepsClustersApart(t *testing.T) {
@@ -218,7 +219,7 @@ func TestRefusedPeerIsNotLoggedAsTheNode(t *testing.T) {
 // An unauthenticated client that connects and sends single bytes is disconnected after
 // handshakeTimeout.
 func TestSlowHandshakeIsCutOff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p := pipePeer(t)
 		p.cfg.ClusterID, p.refusals = func() string { return testCluster }, discard
 		ours, theirs := net.Pipe()
@@ -242,7 +243,7 @@ func TestSlowHandshakeIsCutOff(t *testing.T) {
 // TestSilentUnauthenticatedClientIsCutOff: with TLS, the time limit must also hold before the
 // hello.
 func TestSilentUnauthenticatedClientIsCutOff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, credentials := pipePeer(t), new(Credentials)
 		credentials.must(t, NewSecret())
 		p.tls, p.refusals = credentials.config(), discard
@@ -257,7 +258,7 @@ func TestSilentUnauthenticatedClientIsCutOff(t *testing.T) {
 // TestConnectionOutlivesItsHandshake: the deadline for the handshake must not end the connection
 // later, at either end.
 func TestConnectionOutlivesItsHandshake(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p := pipePeer(t)
 		p.cfg.ClusterID, p.handlers = func() string { return testCluster }, map[Kind]Handler{KindConfirm: echo}
 		ours, theirs := net.Pipe()

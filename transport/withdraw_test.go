@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // TestWithdrawnSecretEndsConnections: whoever connected with the old secret is cut off when this
@@ -67,7 +69,7 @@ func TestWithdrawnSecretEndsConnections(t *testing.T) {
 
 // TestCallsHaveTimeToEndAfterTheirSecret: the other nodes first get time to make new connections.
 func TestCallsHaveTimeToEndAfterTheirSecret(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, credentials := pipePeer(t), new(Credentials)
 		p.cfg.Credentials, p.conns = credentials, map[*ownedConn]struct{}{}
 		credentials.must(t, NewSecret())

@@ -6,9 +6,9 @@ import (
 	"io"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -52,7 +52,7 @@ func hang(ctx context.Context) error {
 }
 
 func TestStuckSystemEndsInTimeAndShowsInTheFigures(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		const length = 10 * time.Second
 		measuring, stop := context.WithTimeout(t.Context(), length)
 		defer stop()

@@ -12,12 +12,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/client/internal/demo"
 	"github.com/raftcask/raftcask/client/lock"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // usualTTL is the time to live in the examples.
@@ -353,7 +353,7 @@ func serveFake(conn net.Conn, write func() string) {
 // holder's, and the reply may take long to arrive. The same is true for a renewal.
 func TestLockEndsBeforeSomebodyElseCanHaveIt(t *testing.T) {
 	for writes := 1; writes <= 2; writes++ {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			var begin time.Time // of the last write
 			done := 0
 			c := openFake(t, func() string {
@@ -378,7 +378,7 @@ func TestLockEndsBeforeSomebodyElseCanHaveIt(t *testing.T) {
 
 // TestLockTakenAfterAnOutageIsHeld: the first reply came so late that the lock had expired already.
 func TestLockTakenAfterAnOutageIsHeld(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		tries := 0
 		c := openFake(t, func() string {
 			if tries++; tries == 1 {
@@ -402,7 +402,7 @@ func TestLockTakenAfterAnOutageIsHeld(t *testing.T) {
 // TestReleasedLockIsNotCalledLost: the reply to the first release was lost, and the second release
 // finds no such lock.
 func TestReleasedLockIsNotCalledLost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		answers := []string{":1", "-UNKNOWN leadership was lost", ":0"}
 		c := openFake(t, func() string {
 			answer := answers[0]
@@ -419,7 +419,7 @@ func TestReleasedLockIsNotCalledLost(t *testing.T) {
 // TestBusyLeaderEndsNoElection: before this was fixed, Acquire and Lead gave up with the leader's
 // error when a busy leader stopped the script of a lock.
 func TestBusyLeaderEndsNoElection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		tries := 0
 		c := openFake(t, func() string {
 			switch tries++; {

@@ -2,12 +2,13 @@ package propose
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 func TestOnlyAStopOfTheProcessGivesMoreTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		var s stillness
 		for i, step := range []struct {
 			after time.Duration

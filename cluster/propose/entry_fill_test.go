@@ -5,10 +5,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // roundTime is how long an entry of distantRaft is in flight.
@@ -35,7 +36,7 @@ func (f distantFuture) Error() error {
 // returns how long a write took.
 func inSimulatedTime(t *testing.T, test func(t *testing.T, write func() time.Duration)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		model, r := testProposer(t, nil)
 		p := New(distantRaft{r}, r.store, model.opts)
 		p.Start()

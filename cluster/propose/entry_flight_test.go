@@ -9,12 +9,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/flow"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 func TestBulkWriterWaitsInAFullQueue(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, _ := testProposer(t, func(o *Options) { o.QueueBytes = 1000 })
 		must(t, p.Pause(t.Context()))
 		first := doSized(p, 1, 900, put("k", "1"))
@@ -31,7 +32,7 @@ func TestBulkWriterWaitsInAFullQueue(t *testing.T) {
 }
 
 func TestSmallWriteEntersAFullQueueAndGoesFirst(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		const queueBytes, bulkBytes = 64 << 20, 256<<10 - effectOverhead
 		p, r := testProposer(t, func(o *Options) { o.QueueBytes, o.EntryBytes = queueBytes, 512<<10 })
 		r.setHold(true)
@@ -72,7 +73,7 @@ func TestMediumValueIsNotRefusedBesideATrickleOfSmallWrites(t *testing.T) {
 		"fills an entry": {bytes: 512<<10 - effectOverhead, wide: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			vtime.Test(t, func(t *testing.T) {
 				p, r := testProposer(t, func(o *Options) { o.Timeout = wait.QueueTime })
 				if c.wide {
 					p.window.Note(flow.Flight{Bytes: mostFlightBytes, Took: time.Millisecond})
@@ -116,7 +117,7 @@ func TestSlowSyncsDoNotThrottleBulkWriters(t *testing.T) {
 		"syncs with slack": {commit: time.Second, slack: time.Second, window: mostFlightBytes, want: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			vtime.Test(t, func(t *testing.T) {
 				p, r := testProposer(t, func(o *Options) {
 					o.EntryBytes, o.InFlight, o.QueueBytes = entryBytes, 2, 64<<20
 					o.UsualCommit = func() time.Duration { return c.commit }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/flow"
 )
 
@@ -35,7 +36,7 @@ func proposeApart(p *Proposer, n int, size int64, eval func(tx *Tx, i int)) (res
 }
 
 func TestFarWritesWaitForTheGapAndNotForTheAnswer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, r := farProposer(t)
 		results := []chan error{r.fly(p, put("a", "x"))}
 		p.NoteStored()
@@ -55,7 +56,7 @@ func TestFarWritesWaitForTheGapAndNotForTheAnswer(t *testing.T) {
 }
 
 func TestOverlappingEntriesAreLimitedAndSeeEachOther(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, r := farProposer(t)
 		results := proposeApart(p, 50, 1, func(tx *Tx, i int) {
 			old, _, _, _ := tx.Get([]byte("k"))
@@ -73,7 +74,7 @@ func TestOverlappingEntriesAreLimitedAndSeeEachOther(t *testing.T) {
 }
 
 func TestRenewalWaitsForNoThirdSyncWhenDistantDisksBecomeSlow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		var gap atomic.Int64
 		gap.Store(int64(testGap))
 		p, r := testProposer(t, func(o *Options) {
@@ -98,7 +99,7 @@ func TestRenewalWaitsForNoThirdSyncWhenDistantDisksBecomeSlow(t *testing.T) {
 }
 
 func TestManyRenewalsOnSlowDisksReturnToOneEntryInFlight(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		const syncTime, pause = time.Second, 40 * time.Millisecond
 		var gap atomic.Int64
 		gap.Store(int64(testGap))
@@ -134,7 +135,7 @@ func TestManyRenewalsOnSlowDisksReturnToOneEntryInFlight(t *testing.T) {
 }
 
 func TestFewLargeEntriesOverlap(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, r := farProposer(t)
 		p.window.Note(flow.Flight{Bytes: mostFlightBytes, Took: time.Millisecond})
 		large := strings.Repeat("x", mostFlightBytes/3+1)
@@ -148,7 +149,7 @@ func TestFewLargeEntriesOverlap(t *testing.T) {
 }
 
 func TestLostLeadershipLeavesAllOverlappingWritesUnknown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, r := farProposer(t)
 		results := proposeApart(p, 5, 1, put("k", "v"))
 		r.release(raft.ErrLeadershipLost)

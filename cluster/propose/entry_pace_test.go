@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // pacedRaft takes long to store large entries.
@@ -27,7 +27,7 @@ func (r pacedRaft) Apply(data []byte, timeout time.Duration) raft.ApplyFuture {
 // TestFewSmallWritesMeetALargeOne: two clients write large values without a break, and others write
 // small ones. All writes have the time-out of a value of 7 MB.
 func TestFewSmallWritesMeetALargeOne(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		_, r := testProposer(t, nil)
 		p := New(pacedRaft{r}, r.store, Options{
 			Timeout: 2200 * time.Millisecond, EntryBytes: 1000, InFlight: 2, QueueBytes: 64 << 20, MaxValueBytes: 8 << 20,
@@ -85,7 +85,7 @@ func afterLarge(took, timeout time.Duration) (p *pace, next *waiting) {
 // TestLargeWritesDoNotWaitForNobody: while nobody writes small values, large writes follow each
 // other without pauses.
 func TestLargeWritesDoNotWaitForNobody(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, next := afterLarge(time.Second, time.Minute)
 		if !p.due(next) {
 			t.Error("a large write waits although there are no small ones")
@@ -99,7 +99,7 @@ func TestLargeWritesDoNotWaitForNobody(t *testing.T) {
 
 // TestSmallWritesGetHalfOfASlowLog, although large writes run out of time meanwhile.
 func TestSmallWritesGetHalfOfASlowLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, next := afterLarge(time.Second, 1500*time.Millisecond)
 		for range 99 {
 			time.Sleep(10 * time.Millisecond)
@@ -119,7 +119,7 @@ func TestSmallWritesGetHalfOfASlowLog(t *testing.T) {
 // TestLargeWritesGoOnAfterAPause: a large write took long only because the machine was paused. If
 // the next one had to wait in proportion, it would time out.
 func TestLargeWritesGoOnAfterAPause(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, next := afterLarge(20*time.Second, 1500*time.Millisecond)
 		p.smallAt = time.Now()
 		for !p.due(next) {
@@ -137,7 +137,7 @@ func TestLargeWritesGoOnAfterAPause(t *testing.T) {
 // TestSlowSmallWritesCountWhileTheyAreUnderWay: otherwise, on a busy machine, it could seem that
 // nobody writes small values, and one large write would follow the other.
 func TestSlowSmallWritesCountWhileTheyAreUnderWay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, next := afterLarge(100*time.Millisecond, time.Minute)
 		p.smallAt = time.Now()
 		time.Sleep(200 * time.Millisecond)

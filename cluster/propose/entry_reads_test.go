@@ -10,6 +10,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/receipt"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 type confirmingStore struct{ *bitcask.Store }
@@ -114,7 +115,7 @@ func wantNoAnswerYet(t *testing.T, result <-chan error) {
 }
 
 func TestWriteOvertakesAReadThatADeposedLeaderThenRefuses(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, _, asked := votingProposer(t, 0)
 		read := do(p, onlyRead)
 		majority := <-asked
@@ -128,7 +129,7 @@ func TestWriteOvertakesAReadThatADeposedLeaderThenRefuses(t *testing.T) {
 }
 
 func TestConfirmedReadShowsNoWriteThatIsThenLost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, r, asked := votingProposer(t, 0)
 		r.setHold(true)
 		do(p, put("k", "v"))
@@ -146,7 +147,7 @@ func TestConfirmedReadShowsNoWriteThatIsThenLost(t *testing.T) {
 }
 
 func TestPipelineOfReadsOnFullDisksWaitsForEachConfirmation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, _, asked := votingProposer(t, bitcask.Full)
 		reads := doN(p, 2, func(tx *Tx, _ int) {
 			tx.noteRead()

@@ -4,15 +4,15 @@ import (
 	"context"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 func TestEndOfALeaseWithManyKeysStopsNoOtherWrites(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, _ := newLeveled(t)
 		run := func(r mvcc.Request) (result mvcc.Result) {
 			t.Helper()

@@ -7,13 +7,13 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 const sweepPause = 50 * time.Millisecond
@@ -83,7 +83,7 @@ var outages = map[string]func(l leaseLeader, d time.Duration){
 func TestOutageDoesNotCountAgainstALease(t *testing.T) {
 	for name, outage := range outages {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			vtime.Test(t, func(t *testing.T) {
 				l := sweepingLeader(t)
 				id := l.holdLock(10_000)
 				time.Sleep(3 * time.Second)
@@ -105,7 +105,7 @@ func TestOutageDoesNotCountAgainstALease(t *testing.T) {
 }
 
 func TestOutageRightAfterTheFirstGrantDoesNotCount(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		l := sweepingLeader(t)
 		time.Sleep(sweepPause / 2) // so that no tick comes in between
 		l.holdLock(10_000)
@@ -121,7 +121,7 @@ func TestRenewalThatIsHeldUpIsNotTooLate(t *testing.T) {
 	for name, outage := range outages {
 		for _, delay := range []time.Duration{600 * time.Millisecond, 1500 * time.Millisecond, 8 * time.Second} {
 			t.Run(fmt.Sprint(name, " for ", delay), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				vtime.Test(t, func(t *testing.T) {
 					l := sweepingLeader(t)
 					id := l.holdLock(1000)
 					time.Sleep(990 * time.Millisecond)
@@ -139,7 +139,7 @@ func TestRenewalThatIsHeldUpIsNotTooLate(t *testing.T) {
 func TestDeadHoldersLockComesFreeInARestlessCluster(t *testing.T) {
 	for name, outage := range outages {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			vtime.Test(t, func(t *testing.T) {
 				l := sweepingLeader(t)
 				l.holdLock(3000)
 				for range 8 { // the lease and the longest grace take 5 s of working time
@@ -155,7 +155,7 @@ func TestDeadHoldersLockComesFreeInARestlessCluster(t *testing.T) {
 }
 
 func TestLeaseEndsOnTimeWhileManyKeysExpire(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		l := sweepingLeader(t)
 		const keys = 10 * sweepStep
 		must(t, <-do(l.Proposer, func(tx *Tx, _ int) {
@@ -177,7 +177,7 @@ func TestLeaseEndsOnTimeWhileManyKeysExpire(t *testing.T) {
 }
 
 func TestClusterWithoutLeasesWritesNoTicks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		l := sweepingLeader(t)
 		id := l.holdLock(500)
 		time.Sleep(700 * time.Millisecond)
@@ -209,7 +209,7 @@ func (l leaseLeader) wantHeld(op func(tx *Tx)) {
 }
 
 func TestDeadHoldersLeaseEndsOnTimeBesideALongCommand(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		l := sweepingLeader(t)
 		l.holdLock(2000)
 		alive, renewed, frozen := l.grant(2000), l.grant(2000), l.grant(2000)
@@ -241,7 +241,7 @@ func TestDeadHoldersLeaseEndsOnTimeBesideALongCommand(t *testing.T) {
 }
 
 func TestRenewalThatALongCommandHoldsOutlastsTheLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		l := sweepingLeader(t)
 		id := l.holdLock(2000)
 		long := beginPaused(l.Proposer, lines("DEL lock"), nil)
@@ -261,7 +261,7 @@ func TestRenewalThatALongCommandHoldsOutlastsTheLeader(t *testing.T) {
 }
 
 func TestEtcdLeaseOutlastsAHeldRenewalOnItsStream(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		l := sweepingLeader(t)
 		var ttl int64
 		etcd := func(verb mvcc.Verb, id int64) func(tx *Tx) {
@@ -289,7 +289,7 @@ func TestEtcdLeaseOutlastsAHeldRenewalOnItsStream(t *testing.T) {
 
 // The list holds up the renewals of all leases, also of those that its user does not see.
 func TestLongTransactionThatListsLeasesEndsNone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		l := sweepingLeader(t)
 		id := l.holdLock(2000)
 		lease, _ := command.Find([]byte("LEASE"))
@@ -308,7 +308,7 @@ func TestLongTransactionThatListsLeasesEndsNone(t *testing.T) {
 }
 
 func TestDeadHoldersLockEndsOnTimeBetweenFarNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		const trip, ttl = 320 * time.Millisecond, 10 * time.Second
 		l := sweepingLeader(t, func(o *Options) { o.Gap = func() time.Duration { return testGap } })
 		for ms := 1000; ms < 10_000; ms += 500 { // their ends take a round trip each
@@ -338,7 +338,7 @@ func restingLeader(t *testing.T) (l leaseLeader, idle string) {
 }
 
 func TestIdleLeaseCausesFewWrites(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		l, idle := restingLeader(t)
 		before := l.raft.count()
 		time.Sleep(time.Minute)
@@ -354,7 +354,7 @@ func TestIdleLeaseCausesFewWrites(t *testing.T) {
 func TestShortLeaseThatBeginsInARestOutlastsAnOutage(t *testing.T) {
 	for name, outage := range outages {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			vtime.Test(t, func(t *testing.T) {
 				l, _ := restingLeader(t)
 				l.holdLock(2000)
 				outage(l, time.Minute)
@@ -371,7 +371,7 @@ func TestShortLeaseThatBeginsInARestOutlastsAnOutage(t *testing.T) {
 
 // The tick that would begin a rest is evaluated after the grant, but before that is applied.
 func TestNoRestBeginsBesideAShortLeaseOnItsWay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		l, _ := restingLeader(t)
 		must(t, <-do(l.Proposer, func(tx *Tx, _ int) {
 			_ = tx.Put(keyspace.Timer([]byte("short")), nil, tx.Now()+2000)
@@ -387,7 +387,7 @@ func TestLongLeaseEndsOnTimeAcrossOutages(t *testing.T) {
 	for name, outage := range outages {
 		for _, length := range []time.Duration{time.Second, 10 * time.Minute} {
 			t.Run(fmt.Sprint(name, " for ", length), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				vtime.Test(t, func(t *testing.T) {
 					l, _ := restingLeader(t)
 					l.holdLock(int(ttl.Milliseconds()))
 					time.Sleep(time.Minute)
@@ -406,7 +406,7 @@ func TestLongLeaseEndsOnTimeAcrossOutages(t *testing.T) {
 
 // For a moment, a new leader has heard only from a follower whose disk has hung earlier.
 func TestHangOfAFollowersDiskKeepsNoDeadHoldersLock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		var estimate atomic.Int64
 		l := sweepingLeader(t, func(o *Options) { o.SlowCommit = func() time.Duration { return time.Duration(estimate.Load()) } })
 		must(t, <-do(l.Proposer, put(string(keyspace.Level), fmt.Sprint(keyspace.LevelLeaseGrace))))

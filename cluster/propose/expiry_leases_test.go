@@ -15,6 +15,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/rig/seedtest"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // leaseLeader runs commands through a proposer whose store is at feature level 1.
@@ -139,7 +140,7 @@ func leaseTakesItsKeys(t *testing.T, propose func(*Proposer, int, func(*Tx, int)
 }
 
 func TestLeaseEndsInOneEntryAndNotRightAfterAnElection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		l := newLeaseLeader(t, time.Now)
 		go l.SweepExpired(t.Context(), 50*time.Millisecond)
 		id := l.grant(500)

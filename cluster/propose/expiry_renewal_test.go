@@ -12,6 +12,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 func offerOp(p *Proposer, t *testing.T, op func(tx *Tx)) error {
@@ -20,7 +21,7 @@ func offerOp(p *Proposer, t *testing.T, op func(tx *Tx)) error {
 
 // A renewal that waits is as bad as one that fails: the holder's library gives up.
 func TestRenewalPassesALongCommandThatUsesItsLease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		l := sweepingLeader(t)
 		must(t, <-do(l.Proposer, put(string(keyspace.Level), "3")))
 		etcd := func(r mvcc.Request) func(tx *Tx) {
@@ -62,7 +63,7 @@ func TestLockIsRenewedBesideALongCommandThatHasSeenOnlyItsValue(t *testing.T) {
 		"GET lock": true, "MGET a lock": true, "EXISTS lock": true, "KEYS *": true, "DBSIZE": true,
 		"GET lock; PTTL lock": false, "GETREV lock": false, "GET lock; APPEND lock x": false, "RANGE lo": false,
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			p, _ := newLeveled(t)
 			must(t, offer(p, "SET lock me PX 5000"))
 			var left int64
@@ -83,7 +84,7 @@ func TestLockIsRenewedBesideALongCommandThatHasSeenOnlyItsValue(t *testing.T) {
 }
 
 func TestRenewalGoesFirstAndIsNeverSlow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, _ := testProposer(t, func(o *Options) { o.QueueBytes = 1000 })
 		must(t, p.Pause(t.Context()))
 		var order []string

@@ -14,6 +14,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/receipt"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // paused is a long command that has run its first part, and waits for end.
@@ -76,7 +77,7 @@ func TestLongCommandHoldsOnlyThoseWhoWriteItsKeys(t *testing.T) {
 		{"KEYS *", "SET b 1", "GET a"},
 		{"FLUSHALL", "SET b 1, PUBLISH c m", "GET a"},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			p, _ := newLeveled(t)
 			must(t, offer(p, "SET a 1; SADD s m"))
 			l := beginPaused(p, lines(tc.long), nil)
@@ -97,7 +98,7 @@ func TestLongCommandHoldsOnlyThoseWhoWriteItsKeys(t *testing.T) {
 }
 
 func TestLongCommandLosesNoUpdate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, r := newLeveled(t)
 		l := beginPaused(p, lines("INCR early"), lines("INCR late"))
 		held := do(p, func(tx *Tx, _ int) { lines("INCR early")(tx) })
@@ -121,7 +122,7 @@ func TestLongCommandLosesNoUpdate(t *testing.T) {
 }
 
 func TestSlowLastEntryOfALongCommandFailsNobody(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, r := testProposer(t, tinyEntries)
 		l := beginPaused(p, lines("INCR n"), nil)
 		r.setHold(true)
@@ -138,7 +139,7 @@ func TestSlowLastEntryOfALongCommandFailsNobody(t *testing.T) {
 }
 
 func TestWatchSeesWritesBesideALongCommand(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, r := newLeveled(t)
 		index, _ := r.store.Applied()
 		var touched, quiet bool
@@ -171,7 +172,7 @@ func TestLongCommandEndsWithoutATrace(t *testing.T) {
 			p.Offer(context.Background(), Proposal{N: 1, Eval: func(tx *Tx, _ int) { tx.PutReceipt(slot, receipt.Receipt{Number: 1, Closed: true}) }})
 		}, ErrNotApplied},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			p, r := newLeveled(t)
 			l := beginPaused(p, func(tx *Tx) {
 				_, _, _ = tx.Receipt(receipt.Ticket{Key: slot, Number: 1})
@@ -192,7 +193,7 @@ func TestLongCommandEndsWithoutATrace(t *testing.T) {
 }
 
 func TestLongCommandIsNotProposedAfterItsDeadline(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, r := newLeveled(t)
 		deadline := time.Now().Add(time.Second)
 		err := p.ProposeLong(t.Context(), Long{Limit: time.Hour, Deadline: func() time.Time { return deadline }, Eval: func(tx *Tx, _ int) {
@@ -206,7 +207,7 @@ func TestLongCommandIsNotProposedAfterItsDeadline(t *testing.T) {
 }
 
 func TestKeyThatALongCommandKeepsNeverVanishes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, r := newLeveled(t)
 		kept := make([]string, sweepStep+1)
 		for i := range kept {
@@ -269,7 +270,7 @@ func TestLargeResultGoesAheadAndNeverLeaks(t *testing.T) {
 }
 
 func TestCollectorLeavesStagedLeavesAlone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, r := testProposer(t, nil)
 		pushJobs(t, p, "jobs", 2500)
 		l := beginPaused(p, lines("COPY jobs copy"), nil)
@@ -326,7 +327,7 @@ func TestShortCommandCannotStopAllWritesForHours(t *testing.T) {
 }
 
 func TestLongScriptKeepsNoOldVersions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, _ := newLeveled(t)
 		must(t, beginPaused(p, func(tx *Tx) {
 			tx.Try(func() bool {
@@ -351,7 +352,7 @@ func TestLongScriptKeepsNoOldVersions(t *testing.T) {
 }
 
 func TestLongCommandThatHangsCountsAsStuck(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, _ := newLeveled(t)
 		l := beginPaused(p, nil, nil)
 		time.Sleep(time.Hour - time.Minute)
@@ -369,7 +370,7 @@ func TestLongCommandThatHangsCountsAsStuck(t *testing.T) {
 }
 
 func TestPatientCallerLearnsALateOutcome(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, r := testProposer(t, nil)
 		r.setHold(true)
 		time.AfterFunc(3*p.opts.Timeout, func() { r.release(nil) })
@@ -380,7 +381,7 @@ func TestPatientCallerLearnsALateOutcome(t *testing.T) {
 }
 
 func TestHeldWriteGoesBeforeTheNextLongCommand(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, r := newLeveled(t)
 		first := beginPaused(p, lines("APPEND order 1"), nil)
 		second := beginPaused(p, lines("APPEND order 2"), nil)
@@ -454,7 +455,7 @@ func TestWideTransactionRunsOnceUnlessItsCommandsAreSlow(t *testing.T) {
 			return map[string]time.Duration{"h300": time.Second, "h900": time.Second}[key]
 		}, false, 2 * time.Second},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			p, _ := newLeveled(t)
 			call, began := command.TransactionCall(nil, calls), time.Now()
 			var result AttemptResult

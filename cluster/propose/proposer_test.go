@@ -18,6 +18,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/rig/seedtest"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -379,7 +380,7 @@ func TestDeadline(t *testing.T) {
 // TestSmallWriteDoesNotWaitForTheTimeOfALargeOne: the large write is queued first, and its deadline
 // is later. The small write must still end at its own deadline.
 func TestSmallWriteDoesNotWaitForTheTimeOfALargeOne(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, _ := testProposer(t, func(o *Options) { o.Timeout = time.Second })
 		p.SetTerm(0)
 		began := time.Now()
@@ -399,7 +400,7 @@ func TestSmallWriteDoesNotWaitForTheTimeOfALargeOne(t *testing.T) {
 // gives up first. Its next read must wait for that write. Otherwise the client would read the old
 // value, and write a second time.
 func TestReadWaitsForEachUnknownWrite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, r := testProposer(t, nil)
 		r.setHold(true)
 		hasty := make(chan []error, 1)
@@ -432,7 +433,7 @@ func TestReadWaitsForEachUnknownWrite(t *testing.T) {
 // deadline of the write. The client must not read the old value while the write may still be
 // applied.
 func TestReadWaitsForAWriteThatWasGivenUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, r := testProposer(t, nil)
 		r.setHold(true)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -524,7 +525,7 @@ func TestFewEntriesAreInFlight(t *testing.T) {
 }
 
 func TestSmallWritesShareTheNextEntry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, r := testProposer(t, nil)
 		results := []chan error{r.fly(p, put("first", "x"))}
 		for i := range 5 {

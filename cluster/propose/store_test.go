@@ -2,15 +2,15 @@ package propose
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // TestLeaseEndsWithAnEngineWrittenForRelease03: that engine passes on the methods of its time.
 func TestLeaseEndsWithAnEngineWrittenForRelease03(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		first, r := testProposerAt(t, time.Now, nil)
 		p := New(r, struct {
 			Engine

@@ -7,12 +7,12 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/receipt"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // testMemory is the memory of a real store, with a limit that the test sets.
@@ -160,7 +160,7 @@ func TestKeysAfterAFlushCannotJumpOverTheLimit(t *testing.T) {
 
 func TestWriteWaitsWhileGarbageCanMakeRoom(t *testing.T) {
 	for name, garbage := range map[string]string{"a dead collection": "DEL jobs", "an expired key": "PEXPIRE jobs 1"} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			p, r, m := testProposerWithMemory(t, 0)
 			pushJobs(t, p, "jobs", 2000)
 			m.limit.Store(m.Used() * 9 / 10)
@@ -181,7 +181,7 @@ func TestWriteWaitsWhileGarbageCanMakeRoom(t *testing.T) {
 
 func TestTrickleOfGarbageHoldsNoWrite(t *testing.T) {
 	for _, garbage := range []string{"DEL few", "PEXPIRE few 1", "PEXPIRE session 1"} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			p, _, m := testProposerWithMemory(t, 0)
 			pushJobs(t, p, "few", 30)
 			must(t, offer(p, "SET session 1"))
@@ -197,7 +197,7 @@ func TestTrickleOfGarbageHoldsNoWrite(t *testing.T) {
 }
 
 func TestManyExpiredKeysHoldAWriteOnlyIfTheyCanMakeRoom(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, _, m := testProposerWithMemory(t, 0)
 		for i := range 200 {
 			must(t, offer(p, fmt.Sprintf("SET session:%d 1 PX 500", i)))
@@ -214,7 +214,7 @@ func TestManyExpiredKeysHoldAWriteOnlyIfTheyCanMakeRoom(t *testing.T) {
 }
 
 func TestGarbageThatStaysDoesNotHoldWritesForEver(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p, _, m := testProposerWithMemory(t, 0)
 		pushJobs(t, p, "jobs", 2000)
 		m.limit.Store(m.Used() * 9 / 10)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/feed"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -40,7 +41,7 @@ type fakeCluster struct {
 // withCluster runs a test on a simulated clock.
 func withCluster(t *testing.T, test func(t *testing.T, f *fakeCluster, d *Dispatcher)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		f := &fakeCluster{fake: newFake(""), term: 1}
 		f.feed = feed.New(f, f)
 		go f.feed.Run(t.Context())

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // leaderless is a backend that tries to reach a leader for as long as the executor does.
@@ -31,7 +31,7 @@ func (b leveled) NeedLevel(ctx context.Context, level int) error { return b.need
 // TestWriteBeforeRangesIsNotAppliedAfterItsClientGaveUp: the node cannot learn the feature level.
 // Jedis gives up after 2 s, and the INCR would count twice if it were sent again.
 func TestWriteBeforeRangesIsNotAppliedAfterItsClientGaveUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		reached := false
 		needLevel := func(ctx context.Context, _ int) error {
 			if reached {

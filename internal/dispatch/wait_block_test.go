@@ -4,11 +4,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/feed"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // takes waits for the reply to a pop, which must have the job.
@@ -131,7 +131,7 @@ func TestPopThatIsRefusedIsRepeatedButNotOneThatIsUnknown(t *testing.T) {
 }
 
 func TestWaiterPollsABackendWithoutALog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		d := newDispatcher(Config{}, newFake(""))
 		p := connect(t, d).begin("BLPOP q 0")
 		p.waitsFor(time.Minute)

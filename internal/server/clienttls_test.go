@@ -3,14 +3,14 @@ package server
 import (
 	"crypto/tls"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/certs"
 )
 
 func TestClientsConnectWhileTheCertificateFilesHang(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		last := new(tls.Config)
 		files := &clientTLS{fingerprintOf: func(...string) certs.Fingerprint {
 			<-t.Context().Done()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
@@ -65,7 +66,7 @@ func TestCostsOfSetAndGet(t *testing.T) {
 				t.Fatalf("%s: %q, %v", c.name, reply, err)
 			}
 		})
-		if hasRaceDetector() { // with the race detector, a sync.Pool drops items at random
+		if vtime.HasRaceDetector() { // with the race detector, a sync.Pool drops items at random
 			got.allocations = 0
 		}
 		t.Logf("%s: %+v", c.name, got)

@@ -10,11 +10,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
@@ -99,7 +99,7 @@ func TestPortInUseLeavesNothingBehind(t *testing.T) {
 // network. Before this was fixed, its node told the others that it was at 127.0.0.1, where they
 // could not reach it, until somebody restarted it.
 func TestNodeThatStartsBeforeItsNetworkWaits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		looks := 0
 		own := func() (string, error) {
 			if looks++; looks < 5 {

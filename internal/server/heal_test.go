@@ -13,6 +13,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 	"github.com/raftcask/raftcask/internal/sys/vitals"
@@ -500,7 +501,7 @@ func TestVolumeThatIsMountedUnderARunningNodeIsNotWritten(t *testing.T) {
 // Each round cuts the power a few operations later than the last, until the healing is over first.
 func TestHealingSurvivesAPowerCutAtEachStep(t *testing.T) {
 	stride := int32(1)
-	if hasRaceDetector() { // it makes a round twenty times as long; make test has all rounds
+	if vtime.HasRaceDetector() { // it makes a round twenty times as long; make test has all rounds
 		stride = 9
 	}
 	for step, over := int32(1), false; !over && !t.Failed(); step += stride {

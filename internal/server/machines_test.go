@@ -13,20 +13,18 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"runtime"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/rig"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/host"
 	"github.com/raftcask/raftcask/internal/sys/network/simnet"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
@@ -102,12 +100,7 @@ func withRack(t *testing.T, nodes int, change func(cfg *Config), test func(r *ra
 	if os.Getenv("RAFTCASK_SAMPLE") != "" && !slices.Contains(rackSample, name) {
 		t.Skip("not in rackSample; make test runs it")
 	}
-	// The race detector crashes if two threads run timers of one bubble at the same moment
-	// (golang/go#78156). It finds races with one thread too.
-	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	}
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		r := &rack{t: t, net: simnet.New(1)}
 		r.client = r.net.Start(netip.MustParseAddr("10.0.1.1"))
 		for i := range nodes {
@@ -468,9 +461,4 @@ func (b *syncBuffer) String() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.buf.String()
-}
-
-func hasRaceDetector() bool {
-	build, ok := debug.ReadBuildInfo()
-	return ok && slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }

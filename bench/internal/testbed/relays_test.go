@@ -5,12 +5,13 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 func TestConnectionsShareTheBandwidthOfTheirLink(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		const bytes = 1 << 20
 		r := newRelays(Link{Trip: time.Second, BytesPerSecond: bytes}, nil)
 		defer r.close()

@@ -2,12 +2,13 @@ package disk
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 func TestStoreIsColdOnlyWhileReadsWaitMuch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		c := NewPageCache()
 		for _, phase := range []struct {
 			reads       int

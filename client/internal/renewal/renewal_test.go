@@ -4,15 +4,16 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // Each renewal waits for the entry in flight, and then for its own.
 func TestHolderKeepsItsLockAtSyncsOfAQuarterOfItsTime(t *testing.T) {
 	const ttl = 10 * time.Second
 	for took, want := range map[time.Duration]error{0: nil, ttl / 4: nil, ttl / 2: nil, ttl: errLate} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 10*ttl)
 			defer cancel()
 			began := time.Now()

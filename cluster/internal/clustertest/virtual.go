@@ -12,9 +12,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/host"
 	"github.com/raftcask/raftcask/internal/sys/network"
 	"github.com/raftcask/raftcask/internal/sys/network/simnet"
@@ -79,7 +79,7 @@ func startBubble(t *testing.T, test func(*testing.T)) *bubble {
 				panic(reason)
 			}
 		}()
-		synctest.Test(t, func(t *testing.T) { b.run(t, test) })
+		vtime.Test(t, func(t *testing.T) { b.run(t, test) })
 	}()
 	return b
 }

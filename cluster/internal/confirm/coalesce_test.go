@@ -5,8 +5,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // overlapping runs a Coalescer with a gap of a millisecond. The answer to a question is its number.
@@ -28,7 +29,7 @@ func overlapping(t *testing.T, takes func(question int64) time.Duration) (c *Coa
 // TestOverlappingReadsGetTheAnswersToTheirOwnQuestions: an earlier answer may lack a write that was
 // acknowledged before the read began.
 func TestOverlappingReadsGetTheAnswersToTheirOwnQuestions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		times := []time.Duration{0, 40 * time.Millisecond, 10 * time.Millisecond, 90 * time.Millisecond, 20 * time.Millisecond}
 		c, _ := overlapping(t, func(question int64) time.Duration { return times[question] })
 		var reads sync.WaitGroup
@@ -46,7 +47,7 @@ func TestOverlappingReadsGetTheAnswersToTheirOwnQuestions(t *testing.T) {
 }
 
 func TestQuestionsToSilentNodesDoNotPileUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		c, asked := overlapping(t, func(int64) time.Duration { return time.Second })
 		for range 5000 {
 			c.Ask()

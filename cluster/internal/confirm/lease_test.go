@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/cluster/internal/clock"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // TestNoLeaseBeginsWhileOneEnds: a transfer ends the lease for the rest of the term. A round that
@@ -37,7 +37,7 @@ func TestNoLeaseBeginsWhileOneEnds(t *testing.T) {
 // TestLeaseNeedsAPromiseOfEachThatCounts: two of four others confirm the leader. The first to
 // answer gives no promise, but the second does.
 func TestLeaseNeedsAPromiseOfEachThatCounts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		r := newRounds(five(), func(_ context.Context, node string, b []byte) ([]byte, error) {
 			req, err := decodeConfirm(b)
 			switch {

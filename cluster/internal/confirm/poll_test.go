@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // distant is a leader of five whose voters answer after some time. A negative time is a refusal.
@@ -60,7 +62,7 @@ func (d *distant) read(t *testing.T) (time.Duration, map[string]int) {
 }
 
 func TestReadCostsOnlyTheNearestMajority(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		d := newDistant(t)
 		if _, asked := d.read(t); !maps.Equal(asked, map[string]int{"d": 1, "e": 1}) {
 			t.Errorf("asked %v, want the two nearest", asked)
@@ -77,7 +79,7 @@ func TestReadCostsOnlyTheNearestMajority(t *testing.T) {
 func TestLostVoterDelaysOneReadALittle(t *testing.T) {
 	for name, c := range map[string]struct{ takes, delay time.Duration }{"silent": {time.Hour, askRestAfter}, "refuses": {-1, 0}} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			vtime.Test(t, func(t *testing.T) {
 				const third = 800 * time.Microsecond
 				d := newDistant(t)
 				d.set("e", c.takes)

@@ -12,6 +12,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/clock"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/cluster/propose"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // fakeQuorum is a leader with voters that a test controls.
@@ -249,7 +250,7 @@ func TestLoneReadNeedsTheSameMajorityAndKeepsItsDeadline(t *testing.T) {
 		return at(term)(ctx, round, term)
 	}
 	for name, voters := range map[string]reply{"silent": silent, "newer": at(term + 1), "older": at(term - 1), "deposed meanwhile": deposed} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			q.set(term, true)
 			r, answerWith := loneReader(t, q)
 			answerWith(voters)
@@ -264,7 +265,7 @@ func TestLoneReadNeedsTheSameMajorityAndKeepsItsDeadline(t *testing.T) {
 }
 
 func TestLoneReadWaitsBrieflyForAVoterThatFallsSilent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		r, answerWith := loneReader(t, &fakeQuorum{term: 7, leads: true, self: true, others: []string{"b", "c"}})
 		var asked atomic.Int32
 		answerWith(func(ctx context.Context, round, term uint64) (confirmAnswer, error) {

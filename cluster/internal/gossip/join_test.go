@@ -3,12 +3,11 @@ package gossip
 import (
 	"fmt"
 	"net/netip"
-	"runtime"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/network/simnet"
 )
 
@@ -16,12 +15,9 @@ func host(i byte) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, i}) }
 
 func gossipAddr(i byte) string { return netip.AddrPortFrom(host(i), 7946).String() }
 
-// inVirtualTime uses one thread, because the race detector crashes if two of them run timers of one
-// bubble (golang/go#78156).
 func inVirtualTime(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		defer time.Sleep(time.Minute) // memberlist's goroutines outlast Close
 		test(t)
 	})

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/cluster/internal/saferaft/disklog"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 func noWatch() *DiskWatch { return NewDiskWatch(time.Hour, func(error) {}) }
@@ -20,7 +20,7 @@ func noWatch() *DiskWatch { return NewDiskWatch(time.Hour, func(error) {}) }
 var _ raft.MonotonicLogStore = (*disklog.Log)(nil)
 
 func TestStalledDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		var fatal atomic.Pointer[error]
 		watch := NewDiskWatch(10*time.Second, func(err error) { fatal.Store(&err) })
 		ctx, cancel := context.WithCancel(context.Background())

@@ -3,19 +3,19 @@ package saferaft
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // TestTimeoutsFollowTheDelays: on a busy machine half a second of silence says little, and on an
 // idle one it is enough.
 func TestTimeoutsFollowTheDelays(t *testing.T) {
 	const usual = 500 * time.Millisecond
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p := NewTimeouts(usual)
 		for _, c := range []struct{ wait, delay, want time.Duration }{
 			{0, 100 * time.Millisecond, usual}, // as on an idle machine

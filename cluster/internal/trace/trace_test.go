@@ -3,12 +3,13 @@ package trace
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 func TestReportHasOnlyTheStepsOfItsEntry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		var r Recorder
 		r.Start([]byte("k"))
 		trace, arrived := r.Running(), time.Now()
@@ -39,7 +40,7 @@ func TestReportHasOnlyTheStepsOfItsEntry(t *testing.T) {
 }
 
 func TestForgottenTraceEndsButSparesTheNextOne(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		var r Recorder
 		r.Start([]byte("first"))
 		time.Sleep(Lifetime / 2)

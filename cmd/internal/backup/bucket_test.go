@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"filippo.io/age"
@@ -19,6 +18,7 @@ import (
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/backup/seal"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
@@ -194,7 +194,7 @@ func TestBackupThatTheStoreDoesNotListFails(t *testing.T) {
 }
 
 func TestLagStopsCountingWhileTheLogCannotBeRestored(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		var dials atomic.Int32
 		dial := func(context.Context, string, string) (net.Conn, error) {
 			near, far := net.Pipe()

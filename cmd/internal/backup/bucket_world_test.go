@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -25,6 +24,7 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/backup/seal"
 	"github.com/raftcask/raftcask/internal/data/entrylog"
 	"github.com/raftcask/raftcask/internal/rig"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
@@ -53,7 +53,7 @@ func inWorld(t *testing.T, run func(w *world)) {
 		name, value, _ := strings.Cut(variable, "=")
 		t.Setenv(name, value)
 	}
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		w := &world{MemoryS3: new(rig.MemoryS3), t: t, conns: make(chan net.Conn)}
 		server := &http.Server{Handler: w}
 		go func() { _ = server.Serve(w) }()

@@ -10,12 +10,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/data/entrylog"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
@@ -147,7 +147,7 @@ func serveLog(conn net.Conn, oldest uint64) {
 
 func TestBackupHasNoGapIfTheNodeWithItsEntriesIsBrieflyDown(t *testing.T) {
 	for down, wantGap := range map[time.Duration]bool{5 * time.Second: false, time.Hour: true} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			d, began := &followed{t: t, disk: simdisk.NewMem()}, time.Now()
 			dial := func(_ context.Context, _, addr string) (net.Conn, error) {
 				if addr == "long:1" && time.Since(began) < down {

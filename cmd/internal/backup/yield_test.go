@@ -2,13 +2,14 @@ package backup
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // TestBackupYieldsOnlyWhileClientsWrite runs in simulated time.
 func TestBackupYieldsOnlyWhileClientsWrite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		var y yielder
 		step := func(what string, work time.Duration, index int64, want time.Duration) {
 			t.Helper()

@@ -4,16 +4,16 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // TestRequestsDueDuringAHangAreLate: if a cluster answers nothing for a second, all requests that
 // were due in that second are slow, not only one.
 func TestRequestsDueDuringAHangAreLate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		begin, m := time.Now(), &meter{}
 		l := load{keys: []string{"a"}, sets: 100, meter: m, do: func(string, bool) error {
 			if since := time.Since(begin); since > time.Second && since < 2*time.Second {
@@ -36,7 +36,7 @@ func TestRequestsDueDuringAHangAreLate(t *testing.T) {
 }
 
 func TestRateThatIsTooHighIsReported(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		l := load{keys: []string{"a"}, meter: &meter{}, do: func(string, bool) error {
 			time.Sleep(time.Minute)
 			return nil

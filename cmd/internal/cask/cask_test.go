@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,6 +16,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // filledCask makes a store of some segments and returns it open.
@@ -181,7 +181,7 @@ func TestCaskBackupOfAnIdleNodeHasWhatItAcknowledgedLast(t *testing.T) {
 }
 
 func TestPauseOfTheMachineCostsABackupNoWrite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		var wait noteWait
 		for look, want := range []bool{false, false, false, false, true} {
 			if wait.over() != want {

@@ -6,15 +6,15 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 func TestNodeIsCalledUnreachableOnlyAfterASecondFailure(t *testing.T) {
 	for lasts, want := range map[time.Duration]bool{1900 * time.Millisecond: false, time.Minute: true} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			c, dials := Connection{Addrs: []string{"node:1"}}, atomic.Int32{}
 			sdk, err := client.New(client.Options{Addrs: c.Addrs, Dialer: func(ctx context.Context, _, _ string) (net.Conn, error) {
 				if dials.Add(1) > 1 {

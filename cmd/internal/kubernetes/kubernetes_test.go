@@ -14,11 +14,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // world is an API server and a cluster. tests/kubernetes/kubelets has the real ones.
@@ -81,7 +81,7 @@ func TestShrinkDeletesOnlyClaimsThatTheClusterDoesNotNeed(t *testing.T) {
 		"last copy":       {5, func(m *cluster.Members) { m.Members[4].Disk = &cluster.DiskState{Fault: datadir.LastCopy} }, "", "last copy"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			vtime.Test(t, func(t *testing.T) {
 				w := &world{objects: map[string]string{"statefulsets/db": fmt.Sprintf(`{"spec": {"replicas": %d}}`, c.pods)}}
 				w.members.Writes = true
 				for i := range 5 {
@@ -126,7 +126,7 @@ func TestOnlyAClaimThatNobodyHasUsedIsNew(t *testing.T) {
 
 func TestStopNeverTakesTheClaimsAlong(t *testing.T) {
 	for policy, stops := range map[string]bool{"Retain": true, "Delete": false} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			w := &world{objects: map[string]string{"statefulsets/db": `{"spec": {"persistentVolumeClaimRetentionPolicy": {"whenDeleted": "` + policy + `"}}}`}}
 			if err := stop(t.Context(), w.api(), "db"); (err == nil) != stops || (len(w.objects) == 0) != stops {
 				t.Errorf("with %s: %v, and %v", policy, err, w.changes)

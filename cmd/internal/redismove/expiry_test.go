@@ -3,10 +3,10 @@ package redismove
 import (
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // sideWith returns a side that has run commands, which are separated by semicolons.
@@ -55,7 +55,7 @@ func TestVerifyTellsWhatExpiresFromWhatDiffers(t *testing.T) {
 		{ending, "HSET k a 1 b 2", false},
 		{ending, "SET k v", false},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			from, to := sideWith(t, c.source), sideWith(t, c.copy)
 			var said strings.Builder
 			p := &pair{job: &job{shown: cli.ShowProgress(&said, func() string { return "" })}, from: from.serve, to: to.serve}

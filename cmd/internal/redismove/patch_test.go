@@ -8,10 +8,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // patcher patches the key "k" between two sides in memory.
@@ -120,7 +120,7 @@ func writeRandomly(rng *rand.Rand, kind string, n int, sides ...*side) {
 func TestPatchMakesAnyKeyEqualAndThenWritesNothing(t *testing.T) {
 	kinds := []string{"string", "list", "set", "zset", "hash", "stream", "list", "stream"}
 	for seed := range 400 {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			rng, kind, p := rand.New(rand.NewPCG(uint64(seed), 0)), kinds[seed%len(kinds)], newPatcher(t, "", "")
 			if rng.IntN(10) == 0 {
 				writeRandomly(rng, kinds[rng.IntN(len(kinds))], 20, p.to)
@@ -176,7 +176,7 @@ func TestBusyQueueIsNotRewrittenAtTheCutOver(t *testing.T) {
 }
 
 func TestLockEndsNoEarlierInTheTarget(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		for _, p := range []*patcher{
 			newPatcher(t, "SET k v PX 9000", "SET k v PX 8500"),
 			newPatcher(t, "HSET k f v; HPEXPIRE k 9000 FIELDS 1 f", "HSET k f v; HPEXPIRE k 7000 FIELDS 1 f"),

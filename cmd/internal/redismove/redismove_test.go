@@ -9,13 +9,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	redis "github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/commandtest"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // side runs commands on a data set in memory. If play returns true, its result is the answer.
@@ -164,7 +164,7 @@ func TestPayloadWithTimesNeedsClocksThatAgree(t *testing.T) {
 	for seconds, want := range map[string]bool{"1000": true, "1060": false, "": false} {
 		from, to := newSide(), newSide()
 		from.play, to.play = answering(map[string]any{"TIME": []any{seconds, "0"}}), answering(map[string]any{"TIME": []any{"1000", "0"}})
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			if p := (&pair{job: &job{source: &source{}}, from: from.serve, to: to.serve}); p.clocksAgree(t.Context()) != want {
 				t.Errorf("the source says %q: want %v", seconds, want)
 			}

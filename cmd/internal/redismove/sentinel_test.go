@@ -6,8 +6,9 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 func TestSentinelsHaveTheirOwnLoginAndScheme(t *testing.T) {
@@ -34,7 +35,7 @@ func TestSentinelsHaveTheirOwnLoginAndScheme(t *testing.T) {
 }
 
 func TestSentinelThatWasSilentDoesNotHoldUpTheCutOver(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		s, g := new(source), new(sentinels)
 		s.options.Dialer = func(context.Context, string, string) (net.Conn, error) {
 			conn, _ := net.Pipe() // nobody answers

@@ -14,6 +14,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/rig/seedtest"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // node is a log in memory, and a cluster that it can be cut off from.
@@ -193,7 +194,7 @@ func TestEventsOfOneEntry(t *testing.T) {
 }
 
 func TestASnapshotIsNeverAGap(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		n, filter := start(t), filterOf([]string{"k"}, nil)
 		n.apply("other")
 		behind, ahead := n.Watch(filter, 1, func() {}), n.Watch(filter, 9, func() {})
@@ -214,7 +215,7 @@ func TestASnapshotIsNeverAGap(t *testing.T) {
 }
 
 func TestACutOffNodeDoesNotLookQuiet(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		n := start(t)
 		time.AfterFunc(10*time.Second, func() { n.change(func() { n.cut = true }) })
 		time.AfterFunc(11*time.Second, func() { n.change(func() { n.cut = false }) }) // an election

@@ -18,6 +18,7 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/note"
 	"github.com/raftcask/raftcask/internal/rig/seedtest"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // fakeFeed is a log whose entries a test writes. Next sees them only after flow.
@@ -138,7 +139,7 @@ func (c *conn) want(t *testing.T, want ...string) {
 
 // withHub runs a test on fake time. At the end, closed listeners must have left nothing behind.
 func withHub(t *testing.T, test func(t *testing.T, f *fakeFeed, connect func() *conn)) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		f := new(fakeFeed)
 		h := New(Config{Feed: func() Feed { return f }, TableBytes: func() int64 { return 1 << 20 }, LeaderWait: func() time.Duration { return 0 }, Logger: slog.New(slog.DiscardHandler)})
 		var conns []*conn

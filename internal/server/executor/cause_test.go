@@ -3,7 +3,6 @@ package executor
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 
 	"github.com/hashicorp/raft"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
 	"github.com/raftcask/raftcask/internal/data/refusal"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // TestCauseOfAnErrorSurvivesTheWayFromTheLeader also shows that a client's own text is no cause.
@@ -43,7 +43,7 @@ func TestCauseOfAnErrorSurvivesTheWayFromTheLeader(t *testing.T) {
 
 // The dispatcher holds a command with this cause, although the cluster has a leader.
 func TestWriteThatASlowLeaderLeavesInItsQueueMayBeTriedAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		r := newRig(t, 1<<20)
 		if err := r.proposer.Pause(t.Context()); err != nil {
 			t.Fatal(err)

@@ -5,12 +5,13 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 func TestForwardedWriteToAFarLeaderWaitsOnlyForTheGap(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		const trip, gap = 40 * time.Millisecond, 3 * time.Millisecond
 		r := newRig(t, 512<<10)
 		r.follower.forwarder.gap = func() time.Duration { return gap }

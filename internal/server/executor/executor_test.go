@@ -8,11 +8,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 	"github.com/raftcask/raftcask/transport"
 )
@@ -238,7 +238,7 @@ func script(replies []command.Reply) string {
 }
 
 func TestBatchKeepsProgramOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		for _, tc := range []struct{ batch, replies, runs string }{
 			{"SET k 1; GET k; SET k 2; GET k", `OK; "1"; OK; "2"`, "propose 4"},
 			{"GET k; STRLEN k", `(nil); (integer) 0`, "confirm"},
@@ -261,7 +261,7 @@ func TestBatchKeepsProgramOrder(t *testing.T) {
 // TestExpiredKeysOfAPipelineAreRemovedTogether: with a log entry for each deletion, a pipeline that
 // reads a thousand such keys would take seconds.
 func TestExpiredKeysOfAPipelineAreRemovedTogether(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		g := newFakeGroup()
 		for _, key := range []string{"a", "b", "c", "d"} {
 			g.data[key], g.expired[key] = "x", true
@@ -346,7 +346,7 @@ func TestNothingFollowsARefusedCommand(t *testing.T) {
 }
 
 func TestBatchRidesOverAnElection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		// The old leader takes one command and refuses the rest. Then there is no
 		// leader for a while, and then this node is the leader.
 		g := newFakeGroup()
@@ -379,7 +379,7 @@ func TestBatchRidesOverAnElection(t *testing.T) {
 }
 
 func TestRestGoesToTheNextLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		g := newFakeGroup()
 		g.fail = func(n int) error {
 			if n == 0 {
@@ -404,7 +404,7 @@ func TestRestGoesToTheNextLeader(t *testing.T) {
 
 func TestNoLeaderIsADefiniteAnswerInTime(t *testing.T) {
 	for _, leader := range []string{"", "gone:1"} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			g := newFakeGroup()
 			g.leads, g.leader = false, leader
 			peers := &fakePeers{call: func(int, []byte) ([]byte, error) { return nil, transport.ErrNotSent }}
@@ -427,7 +427,7 @@ func TestNoLeaderIsADefiniteAnswerInTime(t *testing.T) {
 func TestBrokenForwardIsUnknownForWritesOnly(t *testing.T) {
 	broken := errors.New("connection reset")
 	t.Run("reads are tried again", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			g := newFakeGroup()
 			g.leads, g.leader = false, "n9:1"
 			peers := &fakePeers{call: func(n int, _ []byte) ([]byte, error) {
@@ -443,7 +443,7 @@ func TestBrokenForwardIsUnknownForWritesOnly(t *testing.T) {
 		})
 	})
 	t.Run("writes are not", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			g := newFakeGroup()
 			g.leads, g.leader = false, "n9:1"
 			peers := &fakePeers{call: func(int, []byte) ([]byte, error) { return nil, broken }}
@@ -467,7 +467,7 @@ func TestBrokenForwardIsUnknownForWritesOnly(t *testing.T) {
 // TestUnknownWriteThroughANodeThatStopsIsOver: if the node answered "unknown" too early, the client
 // could read the old value before the write reaches the leader.
 func TestUnknownWriteThroughANodeThatStopsIsOver(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		g := newFakeGroup()
 		g.leads, g.leader = false, "n9:1"
 		ctx, cancel := context.WithCancel(t.Context())
@@ -572,7 +572,7 @@ func loop(t *testing.T, leader *Executor) *fakePeers {
 }
 
 func TestLongBatchIsForwardedInParts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		leading := newFakeGroup()
 		leader := newTestExecutor(leading, nil)
 		follower := newFakeGroup()
@@ -640,7 +640,7 @@ func TestTooLongAnswerIsReplaced(t *testing.T) {
 }
 
 func TestUnconfirmedReadIsTriedAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		g := newFakeGroup()
 		g.data["k"] = "v"
 		failures := 3
@@ -657,7 +657,7 @@ func TestUnconfirmedReadIsTriedAgain(t *testing.T) {
 }
 
 func TestSlowPipelineIsAnsweredInTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		g := newFakeGroup()
 		g.slow = time.Second
 		begin := time.Now()
@@ -687,7 +687,7 @@ func TestBudgetGrowsWithTheBatch(t *testing.T) {
 // TestPipelineOfLargeReadsIsExecutedInParts: otherwise 8 KB of commands could make the node hold
 // gigabytes of replies.
 func TestPipelineOfLargeReadsIsExecutedInParts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		leading := newFakeGroup()
 		leading.data["k"], leading.data["small"] = strings.Repeat("v", 1<<20), "s"
 		leader := newTestExecutor(leading, nil)
@@ -716,7 +716,7 @@ func TestPipelineOfLargeReadsIsExecutedInParts(t *testing.T) {
 // TestLargeEffectsGoOneByOne: an appended byte adds the whole value to the log, and other clients
 // must be able to write in between.
 func TestLargeEffectsGoOneByOne(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		for batch, runs := range map[string]string{
 			"APPEND k x; APPEND k x; SET j 1; EXPIRE k 9": "propose 1 propose 2 propose 1",
 			"APPEND j x; APPEND j x; SETRANGE j 5 x":      "propose 3",

@@ -3,11 +3,11 @@ package executor
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cluster/propose"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // rigNode is a follower that is up to date, and whose clock is behind the leader's.
@@ -24,7 +24,7 @@ func (n rigNode) ReadHere(context.Context) (*cluster.ReadTx, error) {
 }
 
 func TestExpiredKeyIsLeftToTheLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		r := newRig(t, 512<<10)
 		r.follower.node = rigNode{rig: r}
 		r.want(r.leader, "SET k v; SET brief v PX 100", "OK; OK")

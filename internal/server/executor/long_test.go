@@ -14,6 +14,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/receipt"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 	"github.com/raftcask/raftcask/transport"
 )
@@ -33,7 +34,7 @@ func slowPush(t *testing.T, key string) command.Call {
 
 func TestLongCommandRunsOnceAndFailsNobody(t *testing.T) {
 	for _, through := range []string{"leader", "follower"} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			r := newLongRig(t, 20*time.Second)
 			e := map[string]*Executor{"leader": r.leader, "follower": r.follower}[through]
 			var clients sync.WaitGroup
@@ -80,7 +81,7 @@ func TestLongCommandRunsOnceAndFailsNobody(t *testing.T) {
 }
 
 func TestManyLongCommandsOfAFollowerStopNobody(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		r := newLongRig(t, 3*time.Second)
 		r.follower.forwarder.slots = make(chan struct{}, 2)
 		r.leader.local.long.all = true
@@ -98,7 +99,7 @@ func TestManyLongCommandsOfAFollowerStopNobody(t *testing.T) {
 }
 
 func TestUnknownStaysFinalForALongCommand(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		r := newLongRig(t, 10*time.Second)
 		var cut atomic.Bool
 		r.network = func(_ context.Context, _ []byte, serve func() ([]byte, error)) ([]byte, error) {
@@ -117,7 +118,7 @@ func TestUnknownStaysFinalForALongCommand(t *testing.T) {
 }
 
 func TestLongCommandRunsOnceIfItsAnswerIsLost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		r := newLongRig(t, 10*time.Second)
 		r.network = func(_ context.Context, req []byte, serve func() ([]byte, error)) ([]byte, error) {
 			answer, err := serve()
@@ -135,7 +136,7 @@ func TestLongCommandRunsOnceIfItsAnswerIsLost(t *testing.T) {
 
 func TestLongCommandOutlivesItsClientAndAHeldOneDoesNot(t *testing.T) {
 	for _, through := range []string{"leader", "follower"} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			r := newLongRig(t, 10*time.Second)
 			e := map[string]*Executor{"leader": r.leader, "follower": r.follower}[through]
 			ctx, leave := context.WithCancelCause(t.Context())
@@ -152,7 +153,7 @@ func TestLongCommandOutlivesItsClientAndAHeldOneDoesNot(t *testing.T) {
 
 // The SDK gives up a try after some seconds of silence, and settles its ticket.
 func TestSettlingClientGetsTheReplyOfItsLongCommand(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		r := newLongRig(t, 10*time.Second)
 		ticket := &receipt.Ticket{Key: keyspace.ClientReceipt("default", []byte("slot")), Number: 1}
 		go r.follower.Exec(t.Context(), []command.Call{slowPush(t, "hot").Once(ticket)})
@@ -166,7 +167,7 @@ func TestSettlingClientGetsTheReplyOfItsLongCommand(t *testing.T) {
 }
 
 func TestLongCommandBeyondItsLimitIsRefusedForGood(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		r := newLongRig(t, 2*LongTime)
 		for _, e := range []*Executor{r.leader, r.follower} {
 			replies := e.Exec(t.Context(), append([]command.Call{slowPush(t, "hot")}, calls(t, "RPUSHX hot x")...))
@@ -179,7 +180,7 @@ func TestLongCommandBeyondItsLimitIsRefusedForGood(t *testing.T) {
 
 // A follower of release 0.3 cannot renew a deadline.
 func TestLongCommandAtLevel1KeepsItsDeadline(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		r := newRig(t, 512<<10)
 		r.linger = func() { time.Sleep(time.Second) }
 		r.network = func(_ context.Context, req []byte, serve func() ([]byte, error)) ([]byte, error) {
@@ -197,7 +198,7 @@ func TestLongCommandAtLevel1KeepsItsDeadline(t *testing.T) {
 
 func TestForwardedWriteGetsItsOutcomeAfterALongElection(t *testing.T) {
 	for leaderWait, want := range map[time.Duration]string{0: "UNKNOWN", time.Minute: "UNKNOWN", 10 * time.Minute: "(integer) 1", wait.Forever: "(integer) 1"} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			r, elected := newLongRig(t, 0), time.Now().Add(5*time.Minute)
 			r.network = func(_ context.Context, req []byte, serve func() ([]byte, error)) ([]byte, error) {
 				if req[0] == askSettle && time.Now().Before(elected) {
@@ -218,7 +219,7 @@ func TestForwardedWriteGetsItsOutcomeAfterALongElection(t *testing.T) {
 
 // A node that is stopping answers every request with statusNotLeader.
 func TestLongCommandRunsOnceIfItsLeaderStopsBeforeItAnswers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		r := newLongRig(t, 10*time.Second)
 		var stopped atomic.Bool
 		r.network = func(_ context.Context, req []byte, serve func() ([]byte, error)) ([]byte, error) {
@@ -238,7 +239,7 @@ func TestLongCommandRunsOnceIfItsLeaderStopsBeforeItAnswers(t *testing.T) {
 // The read must delete the key, which the long command may still give more time.
 func TestReadOfAKeyThatExpiresDuringALongCommandGetsNoError(t *testing.T) {
 	for _, through := range []string{"leader", "follower"} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			r := newLongRig(t, 20*time.Second)
 			e := map[string]*Executor{"leader": r.leader, "follower": r.follower}[through]
 			r.network = func(ctx context.Context, req []byte, _ func() ([]byte, error)) ([]byte, error) {

@@ -5,16 +5,16 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 func TestWriteThatIsTriedAgainKeepsItsPlace(t *testing.T) {
 	for _, through := range []string{"leader", "follower"} {
 		t.Run(through, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			vtime.Test(t, func(t *testing.T) {
 				r := newRig(t, 1000)
 				e := map[string]*Executor{"leader": r.leader, "follower": r.follower}[through]
 				write := func(e *Executor, letter string, n int) command.Reply {

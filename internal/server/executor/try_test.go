@@ -3,9 +3,9 @@ package executor
 import (
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -35,7 +35,7 @@ func TestNoTryOutlastsItsBudget(t *testing.T) {
 		{"SET k v", 0, 0, 1000 * ms, 3800 * ms, 17000 * ms},
 		{"SET k v", 14000 * ms, time.Minute, time.Minute, 16500 * ms, 18000 * ms},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			arrival, batch := time.Now(), calls(t, c.command)
 			budget := wait.NewBudget(arrival, 15*time.Second, batchSize(batch), wait.Nobody{})
 			time.Sleep(c.begins)
@@ -48,7 +48,7 @@ func TestNoTryOutlastsItsBudget(t *testing.T) {
 }
 
 func TestLongCommandAddsOnlyItsOwnTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		arrival := time.Now()
 		budget := wait.NewBudget(arrival, 15*time.Second, 0, wait.Nobody{})
 		time.Sleep(10 * time.Second)

@@ -4,10 +4,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/turns"
 )
 
@@ -30,7 +30,7 @@ func (tx *slowTx) Scan(uint64, int, func(key []byte, m command.Meta)) uint64 {
 // TestLongReadsTakeTurns: long reads leave processors to others, and a walk through all keys lets
 // shorter reads pass.
 func TestLongReadsTakeTurns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		l := local{long: newLongCommands(0), group: newFakeGroup(), turns: turns.New(1)}
 		began := time.Now()
 		took := func(script string, pages int) time.Duration {
@@ -65,7 +65,7 @@ func TestLongReadsTakeTurns(t *testing.T) {
 // TestLargeValuesTakeTurns: two clients that read large values must not keep both processors
 // busy, or the writes of all others wait.
 func TestLargeValuesTakeTurns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		g := newFakeGroup()
 		g.data["large"], g.data["small"] = strings.Repeat("x", largeValue+1), "x"
 		l := local{long: newLongCommands(0), group: g, turns: turns.New(1)}
@@ -93,7 +93,7 @@ func TestLargeValuesTakeTurns(t *testing.T) {
 // TestLongPipelineLetsOtherWritesPass: each command takes the proposer 20 ms. All are executed, in
 // order, and in runs between which the proposer can serve other clients.
 func TestLongPipelineLetsOtherWritesPass(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		g := newFakeGroup()
 		g.fail = func(int) error { time.Sleep(20 * time.Millisecond); return nil }
 		l := local{long: newLongCommands(0), group: g, turns: turns.New(1)}

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/transport"
 )
@@ -117,7 +118,7 @@ func TestChangeIsNotDoneWhileNobodyKnowsTheMembers(t *testing.T) {
 // of all nodes. But the nodes got the leaked secret by an earlier change, not from the files, and
 // go on using it.
 func TestChangedConfigurationIsNotIgnoredInSilence(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		file := filepath.Join(dir, "configured")
 		old, leaked, next := transport.NewSecret().Text(), transport.NewSecret().Text(), transport.NewSecret().Text()
@@ -158,7 +159,7 @@ func TestChangedConfigurationIsNotIgnoredInSilence(t *testing.T) {
 }
 
 func TestEditedSecretFileCutsNoNodeOff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		access := Access{SecretFile: filepath.Join(dir, "configured")}
 		typo, right, edited, next := transport.NewSecret().Text(), transport.NewSecret().Text(), transport.NewSecret().Text(), transport.NewSecret().Text()

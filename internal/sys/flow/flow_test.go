@@ -5,11 +5,13 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 const ms = time.Millisecond
 
-func TestWindowHoldsWhatArrivesInTime(t *testing.T) { synctest.Test(t, testWindow) }
+func TestWindowHoldsWhatArrivesInTime(t *testing.T) { vtime.Test(t, testWindow) }
 
 func testWindow(t *testing.T) {
 	w := NewWindow(8 << 20)
@@ -50,7 +52,7 @@ func TestWindowOpensIfItsFirstAnswerComesAmongOthers(t *testing.T) {
 }
 
 func TestQueueAtTheReceiverPutsNoBurstOnTheLink(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		const bytes = 64 << 10
 		g, never := NewGate(8<<20), time.Now().Add(time.Hour)
 		first := g.Enter(t.Context(), time.Now(), never, bytes)
@@ -72,7 +74,7 @@ func TestQueueAtTheReceiverPutsNoBurstOnTheLink(t *testing.T) {
 }
 
 func TestSmallMessagePassesLargeOnesThatWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		g, never := NewGate(8<<20), time.Now().Add(time.Hour)
 		first, second := g.Enter(t.Context(), time.Now(), never, 2<<20), g.Enter(t.Context(), time.Now(), never, 2<<20)
 		if g.Enter(t.Context(), time.Now(), time.Now().Add(time.Second), 2<<20) != nil {
@@ -101,7 +103,7 @@ func TestSmallMessagePassesLargeOnesThatWait(t *testing.T) {
 }
 
 func TestPortWaitsForUsersAndNotForSilentConnections(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		var l Logins
 		awaitRoom := func(pending int) time.Duration {
 			began := time.Now()
@@ -122,7 +124,7 @@ func TestPortWaitsForUsersAndNotForSilentConnections(t *testing.T) {
 }
 
 func TestMessageThatIsTriedAgainKeepsItsPlace(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		const bytes = 2 << 20
 		g, first := NewGate(bytes), time.Now()
 		never := first.Add(time.Hour)

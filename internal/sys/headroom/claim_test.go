@@ -4,8 +4,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 const mib = 1 << 20
@@ -42,7 +43,7 @@ func (p *process) grow(c *Claim, bytes int) (size int) {
 }
 
 func TestResultEndsWhileThereIsRoomForItsCopies(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p := &process{spare: 60 * mib}
 		c := begin(p.budget())
 		if size := p.grow(c, 1<<30); size < 15*mib || size > 20*mib || !c.Refused() {
@@ -69,7 +70,7 @@ func TestCommandsDoNotClaimTheSameMemory(t *testing.T) {
 }
 
 func TestCrowdOfCommandsTakesTurnsInsteadOfBeingRefused(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		b := NewBudget(func() int64 { return 20 * mib }, func() {})
 		var crowd sync.WaitGroup
 		for i := range 200 {
@@ -88,7 +89,7 @@ func TestCrowdOfCommandsTakesTurnsInsteadOfBeingRefused(t *testing.T) {
 }
 
 func TestSmallerReadsTakeTurnsWithoutAnyRoom(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		b := NewBudget(func() int64 { return -mib }, func() {})
 		var crowd sync.WaitGroup
 		var building atomic.Int32
@@ -160,7 +161,7 @@ func TestPageThatEndsEarlyIsNotRefused(t *testing.T) {
 }
 
 func TestLargeMemoryIsSeldomMeasured(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p := &process{spare: 16 << 30}
 		if p.grow(begin(p.budget()), 60*mib); p.measurements != 1 {
 			t.Errorf("%d measurements", p.measurements)
@@ -177,7 +178,7 @@ func (p *process) besideAnother(free int64) *Budget {
 }
 
 func TestOrdinaryCommandsWorkBesideAnotherProgram(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p := new(process)
 		b := p.besideAnother(200 * mib)
 		for range 100 {
@@ -214,7 +215,7 @@ func TestCommandLeavesHalfOfTheFreeMemory(t *testing.T) {
 }
 
 func TestLargeReadsThatGrowSideBySideAreAllServed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		var used atomic.Int64
 		b := NewBudget(func() int64 { return 150*mib - used.Load() }, nil)
 		read := func(c *Claim) {
@@ -245,7 +246,7 @@ func TestLargeReadsThatGrowSideBySideAreAllServed(t *testing.T) {
 }
 
 func TestOversizeReadBesideSmallOnesIsRefusedAtItsFirstTry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		b := (&process{spare: 60 * mib}).budget()
 		small, large := &Claim{Pause: func() {}}, &Claim{Pause: func() {}}
 		small.Begin(b)

@@ -10,7 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 func write(t *testing.T, text string) string {
@@ -37,7 +38,7 @@ func TestNoFileIsReadWithoutEnd(t *testing.T) {
 	if data, err := ReadFile(write(t, strings.Repeat("x", MaxFileBytes))); err != nil || len(data) != MaxFileBytes {
 		t.Errorf("the longest file: %d bytes, %v", len(data), err)
 	}
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		for path, want := range map[string]string{"/dev/zero": "longer than 1 MiB", t.TempDir(): "directory", pipe: "nobody writes"} {
 			_, err := ReadFile(path)
 			wantError(t, path, err, want)

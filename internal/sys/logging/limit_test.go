@@ -5,12 +5,13 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 func TestStrangersCannotFillTheLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		var out strings.Builder
 		log := Limit(slog.New(slog.NewTextHandler(&out, nil)))
 		for i := range 100 {

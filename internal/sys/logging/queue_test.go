@@ -7,10 +7,12 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 func TestLogThatNobodyReadsDelaysNobody(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		r, w := io.Pipe()
 		q := NewQueue(w)
 		q.OnGap = func(lines uint64) { fmt.Fprintln(q, "gap", lines) }

@@ -8,8 +8,9 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // site has one name, "node", and machines that answer, refuse, or are silent.
@@ -58,7 +59,7 @@ func (s *site) Dial(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 func TestNodeIsReachedWithoutTheNameServerAndFollowedWhenItMoves(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		s := new(site)
 		names := NewNames(s, s.lookup, func(fn func(context.Context)) { go fn(t.Context()) })
 		for _, step := range []struct{ what, named, answers, refuses, want string }{

@@ -2,8 +2,9 @@ package wait
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 func TestDeadlineFollowsFromTheLeaderWaitAndTheSize(t *testing.T) {
@@ -13,7 +14,7 @@ func TestDeadlineFollowsFromTheLeaderWaitAndTheSize(t *testing.T) {
 		bytes      int64
 		want       time.Duration
 	}{{0, 10, 2000 * ms}, {4000 * ms, 10, 4000 * ms}, {0, 8 << 20, 2800 * ms}, {15000 * ms, 64 << 20, 21400 * ms}} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			arrival, lastTry := time.Now(), time.Duration(0)
 			b := NewBudget(arrival, c.leaderWait, c.bytes, Nobody{})
 			b.Retry(t.Context(), func() time.Duration { return Forever }, func() bool {

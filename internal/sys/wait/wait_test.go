@@ -2,12 +2,13 @@ package wait
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 func TestLoopsWakeTogetherWheneverTheyBegan(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		const period = 50 * time.Millisecond
 		for work := time.Duration(0); work < 2*period; work += time.Millisecond {
 			time.Sleep(work)

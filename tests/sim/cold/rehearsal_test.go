@@ -8,10 +8,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 	"github.com/raftcask/raftcask/tests/sim/grammar"
 )
@@ -102,7 +102,7 @@ func beyondGrammar() [][]string {
 }
 
 func TestRehearsalsOnlyFillTheCache(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		// No executor evaluates these on values.
 		w := &twins{newNode(t, simdisk.NewMem()), newNode(t, simdisk.NewMem()), map[string]bool{"changes": true, "cluster": true, "once": true}}
 		for _, args := range beyondGrammar() {
@@ -138,7 +138,7 @@ func newSource(seed int, groups ...string) *grammar.Source {
 
 // TestRehearsalsRunBesideWrites is for the race detector, and for states that never existed.
 func TestRehearsalsRunBesideWrites(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		n := newNode(t, simdisk.NewMem())
 		var clients sync.WaitGroup
 		for i := range 8 {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
@@ -62,7 +63,7 @@ func TestManyValuesAreReadTogether(t *testing.T) {
 		"etcd's sweep":     {slices.Concat(puts, puts, many(1, "ETCD COMPACT 400")), []command.Call{callOf(etcd(mvcc.Request{Verb: mvcc.Sweep})...)}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			vtime.Test(t, func(t *testing.T) {
 				n := newNode(t, simdisk.NewMem())
 				n.must(c.fill...)
 				n.store.evict(0)
@@ -81,7 +82,7 @@ func TestColdQueueIsReadAhead(t *testing.T) {
 		"LPOP q": "RPUSH q $", "RPOP q": "LPUSH q $", "ZPOPMIN q": "ZADD q # #$", "ZPOPMAX q": "ZADD q # #$",
 		"XREADGROUP GROUP g c COUNT 1 STREAMS s >": "XADD s * f $",
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			n := newNode(t, simdisk.NewMem())
 			n.must(append(many(1, "XGROUP CREATE s g 0 MKSTREAM"), many(jobs, push)...)...)
 			n.store.evict(0)
@@ -96,7 +97,7 @@ func TestColdQueueIsReadAhead(t *testing.T) {
 }
 
 func TestSweepsDoNotStallTheProposer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		n := newNode(t, simdisk.NewMem())
 		empty := n.store.Len()
 		n.must(slices.Concat(
@@ -116,7 +117,7 @@ func TestSweepsDoNotStallTheProposer(t *testing.T) {
 
 func TestColdWritesDelayNoOtherWrite(t *testing.T) {
 	for _, delay := range []time.Duration{time.Second, time.Hour} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			n := newNode(t, simdisk.NewMem())
 			n.must(append(many(64, "SET k# 1"), many(1, "SET lock me")...)...)
 			n.store.evict(delay)
@@ -140,7 +141,7 @@ func TestColdWritesDelayNoOtherWrite(t *testing.T) {
 
 func TestReadThatWaitsForTheDiskHoldsNoTurn(t *testing.T) {
 	for _, read := range [][]command.Call{wide("MGET", 900, "k#"), many(1, "LRANGE l 0 -1")} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			n := newNode(t, simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
 				if op.Kind == simdisk.OpRead {
 					time.Sleep(time.Millisecond)

@@ -3,13 +3,14 @@ package ledger
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 var key = []byte("k")
@@ -137,7 +138,7 @@ func TestOnlyWrongHistoriesHaveFaults(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			vtime.Test(t, func(t *testing.T) {
 				if faults := faultsOf(c.right); len(faults) > 0 {
 					t.Errorf("the right history has faults: %q", faults)
 				}

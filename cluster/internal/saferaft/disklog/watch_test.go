@@ -3,14 +3,14 @@ package disklog
 import (
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 func TestNodeOutlivesANewSegmentAtSyncsOfFourSeconds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		var ended atomic.Bool
 		watch := NewWatch(10*time.Second, func(error) { ended.Store(true) })
 		go watch.Run(t.Context())
@@ -33,7 +33,7 @@ func TestNodeOutlivesANewSegmentAtSyncsOfFourSeconds(t *testing.T) {
 
 func TestOneSlowSyncMakesNoSlowDisk(t *testing.T) {
 	const ms = time.Millisecond
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		watch := NewWatch(10*time.Second, func(error) {})
 		go watch.Run(t.Context())
 		for i, step := range []struct{ took, usual, longest time.Duration }{
@@ -51,7 +51,7 @@ func TestOneSlowSyncMakesNoSlowDisk(t *testing.T) {
 }
 
 func TestIdleNodeForgetsASyncThatHungLongAgo(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		watch := NewWatch(10*time.Second, func(error) {})
 		go watch.Run(t.Context())
 		for _, took := range []time.Duration{time.Millisecond, time.Millisecond, 2200 * time.Millisecond} {
@@ -79,7 +79,7 @@ func TestPausedNodeDoesNotBlameItsDisk(t *testing.T) {
 }
 
 func TestNodeWithASlowDiskOutlivesAnAppendOfManySyncs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		var ended atomic.Bool
 		watch := NewWatch(10*time.Second, func(error) { ended.Store(true) })
 		go watch.Run(t.Context())

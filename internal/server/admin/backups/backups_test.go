@@ -13,13 +13,14 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/lastbackup"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // withKeeper runs a test in simulated time. The store has one entry, and so has the leader.
 func withKeeper(t *testing.T, test func(t *testing.T, k *Keeper, connect func() (Connection, func()))) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		log := slog.New(slog.DiscardHandler)
 		store, err := bitcask.Open("db", &bitcask.Options{FS: simdisk.NewMem(), Logger: log})
 		want(t, err, "")

@@ -11,9 +11,9 @@ import (
 	"os"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/native"
 )
 
@@ -29,7 +29,7 @@ type pair struct {
 }
 
 func withPair(t *testing.T, test func(t *testing.T, p *pair)) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		p := &pair{Net: New(1)}
 		p.client, p.server = p.Start(here), p.Start(there)
 		l, err := p.server.Listen(t.Context(), port)

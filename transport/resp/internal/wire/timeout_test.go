@@ -5,10 +5,10 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // fixedMemory is always scarce, or never.
@@ -30,7 +30,7 @@ func TestBusyClientIsClosedOnlyIfMuchWaitsForIt(t *testing.T) {
 		"it still writes its pipeline": {bytes: 2500, sends: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			vtime.Test(t, func(t *testing.T) {
 				client, server := net.Pipe()
 				w := NewWriter(server, time.Minute, 2000, fixedMemory(c.scarce), new(atomic.Uint64))
 				w.Spared = 1000
