@@ -114,75 +114,75 @@ func (c *testCluster) restart(n *testNode) *testNode {
 // TestPowerCutBetweenWriteAndSync: the leader and one follower have an entry. The leader loses it
 // in a power cut, and the follower stops. So neither of the two nodes that go on has the entry.
 func TestPowerCutBetweenWriteAndSync(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestPowerCutBetweenWriteAndSync) {
-		return
-	}
-	disks := newCuttableDisks()
-	c := newTestCluster(t, disks.install)
-	nodes := c.three()
-	c.write("k", "1")
-	lacks := nodes[0]
-	c.isolate(lacks, true)
-	w := c.beginWrite(t, disks, nil, lacks)
-	w.notYet(t, "and the leader can still lose it")
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		disks := newCuttableDisks()
+		c := newTestCluster(t, disks.install)
+		nodes := c.three()
+		c.write("k", "1")
+		lacks := nodes[0]
+		c.isolate(lacks, true)
+		w := c.beginWrite(t, disks, nil, lacks)
+		w.notYet(t, "and the leader can still lose it")
 
-	has := nodes[1]
-	if has == w.leader {
-		has = nodes[2]
-	}
-	c.cutPower(w.leader, disks, w.release)
-	c.kill(has)
-	old := c.restart(w.leader)
-	c.write("k2", "1")
-	got, _ := c.leader().local("k")
-	if got == w.value {
-		t.Error("k has a value that nobody of the two had on disk")
-	}
-	for _, n := range []*testNode{old, c.restart(has), lacks} {
-		c.awaitValue(n, "k2", "1")
-		c.awaitValue(n, "k", got)
-	}
+		has := nodes[1]
+		if has == w.leader {
+			has = nodes[2]
+		}
+		c.cutPower(w.leader, disks, w.release)
+		c.kill(has)
+		old := c.restart(w.leader)
+		c.write("k2", "1")
+		got, _ := c.leader().local("k")
+		if got == w.value {
+			t.Error("k has a value that nobody of the two had on disk")
+		}
+		for _, n := range []*testNode{old, c.restart(has), lacks} {
+			c.awaitValue(n, "k2", "1")
+			c.awaitValue(n, "k", got)
+		}
+	})
 }
 
 // TestDeposedLeaderClaimsOnlyWhatItHasSynced: if the old leader says that it has an entry, the next
 // leader counts the old one towards the majority.
 func TestDeposedLeaderClaimsOnlyWhatItHasSynced(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestDeposedLeaderClaimsOnlyWhatItHasSynced) {
-		return
-	}
-	disks := newCuttableDisks()
-	c := newTestCluster(t, disks.install)
-	c.three()
-	c.write("k", "1")
-	w := c.beginWrite(t, disks, nil)
-	old := w.leader
-	c.isolate(old, true)
-	next := c.leader()
-	c.awaitValue(next, "k", w.value) // committed by the others
-	c.isolate(old, false)
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		disks := newCuttableDisks()
+		c := newTestCluster(t, disks.install)
+		c.three()
+		c.write("k", "1")
+		w := c.beginWrite(t, disks, nil)
+		old := w.leader
+		c.isolate(old, true)
+		next := c.leader()
+		c.awaitValue(next, "k", w.value) // committed by the others
+		c.isolate(old, false)
 
-	clustertest.Until(t, time.Minute, func() error { // until the next leader sends entries to the old one
-		if id, _, _, ok := old.group.Leader(); !ok || id == old.ID() {
-			return errors.New("the old leader follows nobody")
+		clustertest.Until(t, time.Minute, func() error { // until the next leader sends entries to the old one
+			if id, _, _, ok := old.group.Leader(); !ok || id == old.ID() {
+				return errors.New("the old leader follows nobody")
+			}
+			return nil
+		})
+		claims := make(chan bool, 1)
+		go func() { claims <- old.group.hasEntry(w.entry.Index, w.entry.Term) }()
+		select {
+		case has := <-claims:
+			t.Fatalf("it says %v to an entry that it can still lose", has)
+		case <-time.After(200 * time.Millisecond):
 		}
-		return nil
+		if applied := old.group.AppliedIndex(); applied >= w.entry.Index {
+			t.Errorf("it has applied entry %d, and can still lose entry %d", applied, w.entry.Index)
+		}
+		c.cutPower(old, disks, w.release)
+		<-claims
+		if err := <-w.outcome; err != nil && Definite(err) { // the others have committed it
+			t.Errorf("the write ended with %v, want success or an unknown outcome", err)
+		}
+		c.awaitValue(c.restart(old), "k", w.value)
 	})
-	claims := make(chan bool, 1)
-	go func() { claims <- old.group.hasEntry(w.entry.Index, w.entry.Term) }()
-	select {
-	case has := <-claims:
-		t.Fatalf("it says %v to an entry that it can still lose", has)
-	case <-time.After(200 * time.Millisecond):
-	}
-	if applied := old.group.AppliedIndex(); applied >= w.entry.Index {
-		t.Errorf("it has applied entry %d, and can still lose entry %d", applied, w.entry.Index)
-	}
-	c.cutPower(old, disks, w.release)
-	<-claims
-	if err := <-w.outcome; err != nil && Definite(err) { // the others have committed it
-		t.Errorf("the write ended with %v, want success or an unknown outcome", err)
-	}
-	c.awaitValue(c.restart(old), "k", w.value)
 }
 
 // TestOnlyVoterSyncsFirst: the only voter must sync a write before it acknowledges the write,
@@ -227,79 +227,79 @@ func TestOnlyVoterSyncsFirst(t *testing.T) {
 }
 
 func TestSyncThatFailsAfterAFollowerHasAnsweredIsFatal(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestSyncThatFailsAfterAFollowerHasAnsweredIsFatal) {
-		return
-	}
-	disks := newCuttableDisks()
-	c := newTestCluster(t, disks.install)
-	c.three()
-	w := c.beginWrite(t, disks, syscall.EIO)
-	w.release()
-	w.leader.awaitEnd(t, bitcask.ErrPoisoned)
-	if w.leader.Live() == nil {
-		t.Error("the node is alive after a failed sync")
-	}
-	w.notYet(t, "and its leader does not know whether it has it")
-	c.kill(w.leader)
-	if err := <-w.outcome; !errors.Is(err, ErrUnknown) {
-		t.Errorf("the write ended with %v, want ErrUnknown", err)
-	}
-	c.write("k2", "1")
-	if got, _ := c.leader().local("k"); got != w.value {
-		t.Error("k has another value; both others had this one on disk")
-	}
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		disks := newCuttableDisks()
+		c := newTestCluster(t, disks.install)
+		c.three()
+		w := c.beginWrite(t, disks, syscall.EIO)
+		w.release()
+		w.leader.awaitEnd(t, bitcask.ErrPoisoned)
+		if w.leader.Live() == nil {
+			t.Error("the node is alive after a failed sync")
+		}
+		w.notYet(t, "and its leader does not know whether it has it")
+		c.kill(w.leader)
+		if err := <-w.outcome; !errors.Is(err, ErrUnknown) {
+			t.Errorf("the write ended with %v, want ErrUnknown", err)
+		}
+		c.write("k2", "1")
+		if got, _ := c.leader().local("k"); got != w.value {
+			t.Error("k has another value; both others had this one on disk")
+		}
+	})
 }
 
 // TestReadAfterAFailedSyncShowsNoValueThatChangesLater: raft answers a write whose sync has failed
 // before it steps down, and the process ends later still. The entry may be in the file, and then
 // the next process applies it. So no read may miss the write in between.
 func TestReadAfterAFailedSyncShowsNoValueThatChangesLater(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestReadAfterAFailedSyncShowsNoValueThatChangesLater) {
-		return
-	}
-	d := newCuttableDisks()
-	c, n := oneNode(t, d.install)
-	c.write("k", "1")
-	resume := make(chan struct{})
-	n.group.instance().raft.RegisterObserver(raft.NewObserver(nil, false, func(*raft.Observation) bool {
-		<-resume // raft's thread gets no processor just before it steps down
-		return false
-	}))
-	d.hang(t, n.id, errors.New("the disk fails"))()
-	outcome := tryPut(n, "k", "2")
-	confirmed := n.group.ConfirmLeader(t.Context()) == nil
-	read, _ := n.local("k")
-	close(resume)
-	if !errors.Is(outcome, ErrUnknown) {
-		t.Fatalf("the write ended with %v", outcome)
-	}
-	c.forget(n)
-	_ = n.close(t.Context(), false) // it reports the failed sync
-	d.heal(n.id)
-	c.mustStart(n.id, n.peerAddr, 1)
-	if final, _ := c.leader().local("k"); confirmed && final != read {
-		t.Errorf("after UNKNOWN, a read showed %s, and later the key became %s", read, final)
-	}
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		d := newCuttableDisks()
+		c, n := oneNode(t, d.install)
+		c.write("k", "1")
+		resume := make(chan struct{})
+		n.group.instance().raft.RegisterObserver(raft.NewObserver(nil, false, func(*raft.Observation) bool {
+			<-resume // raft's thread gets no processor just before it steps down
+			return false
+		}))
+		d.hang(t, n.id, errors.New("the disk fails"))()
+		outcome := tryPut(n, "k", "2")
+		confirmed := n.group.ConfirmLeader(t.Context()) == nil
+		read, _ := n.local("k")
+		close(resume)
+		if !errors.Is(outcome, ErrUnknown) {
+			t.Fatalf("the write ended with %v", outcome)
+		}
+		c.forget(n)
+		_ = n.close(t.Context(), false) // it reports the failed sync
+		d.heal(n.id)
+		c.mustStart(n.id, n.peerAddr, 1)
+		if final, _ := c.leader().local("k"); confirmed && final != read {
+			t.Errorf("after UNKNOWN, a read showed %s, and later the key became %s", read, final)
+		}
+	})
 }
 
 // TestFailedSyncInTheBackgroundEndsAQuietNode: before this was fixed, the node stayed ready until
 // the next write, although it could store nothing any more.
 func TestFailedSyncInTheBackgroundEndsAQuietNode(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestFailedSyncInTheBackgroundEndsAQuietNode) {
-		return
-	}
-	var failing atomic.Bool
-	c, n := oneNode(t, func(cfg *Config) {
-		cfg.Engine.FS = simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
-			if failing.Load() && op.Kind == simdisk.OpSyncDir {
-				return &simdisk.Fault{Err: syscall.EIO}
-			}
-			return nil
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		var failing atomic.Bool
+		c, n := oneNode(t, func(cfg *Config) {
+			cfg.Engine.FS = simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
+				if failing.Load() && op.Kind == simdisk.OpSyncDir {
+					return &simdisk.Fault{Err: syscall.EIO}
+				}
+				return nil
+			})
 		})
+		c.write("k", "1")
+		failing.Store(true)
+		_, _ = n.group.instance().snapshots.Take(true) // it fails, unless another sync has failed first
+		n.awaitEnd(t, bitcask.ErrPoisoned)
+		c.kill(n)
 	})
-	c.write("k", "1")
-	failing.Store(true)
-	_, _ = n.group.instance().snapshots.Take(true) // it fails, unless another sync has failed first
-	n.awaitEnd(t, bitcask.ErrPoisoned)
-	c.kill(n)
 }

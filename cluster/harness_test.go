@@ -76,7 +76,7 @@ func newTestCluster(t testing.TB, change func(cfg *Config)) *testCluster {
 		c.host = clustertest.VirtualAddr
 	} else if _, isTest := t.(*testing.T); isTest {
 		if _, allowed := realClocks.Load(t); !allowed {
-			t.Fatal("a test with a cluster begins with clustertest.RanInVirtualTime")
+			t.Fatal("a test with a cluster runs in clustertest.InVirtualTime")
 		}
 	}
 	if clustertest.Host(t).Network == nil && runtime.GOOS != "linux" { // macOS has no other address on loopback

@@ -19,24 +19,24 @@ import (
 // others believed that the node had moved to the copy's address, and kept this address. The clock
 // of the copy's machine may be behind, so that the copy seems to have started first.
 func TestCopyOfANodeCutsNobodyOff(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestCopyOfANodeCutsNobodyOff) {
-		return
-	}
-	c, leader, original, _ := threeNodes(t, nil)
-	c.kill(original)
-	dir := filepath.Join(c.dir, original.id)
-	must(t, os.CopyFS(dir+"+copy", os.DirFS(dir)))
-	original = c.startAgain(original)[0]
-	c.spread("since")
-	original.run = "~" // the clock of the copy's machine is behind
-	copied := c.mustStart(original.id+"+copy", "", 3, leader.GossipAddr())
-	copied.awaitEnd(t, ErrIdentity)
-	mustRun(t, original)
-	c.kill(copied)
-	for _, n := range c.others(original) {
-		n.conns.drop() // older connections would hide a wrong address
-	}
-	c.spread("after")
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c, leader, original, _ := threeNodes(t, nil)
+		c.kill(original)
+		dir := filepath.Join(c.dir, original.id)
+		must(t, os.CopyFS(dir+"+copy", os.DirFS(dir)))
+		original = c.startAgain(original)[0]
+		c.spread("since")
+		original.run = "~" // the clock of the copy's machine is behind
+		copied := c.mustStart(original.id+"+copy", "", 3, leader.GossipAddr())
+		copied.awaitEnd(t, ErrIdentity)
+		mustRun(t, original)
+		c.kill(copied)
+		for _, n := range c.others(original) {
+			n.conns.drop() // older connections would hide a wrong address
+		}
+		c.spread("after")
+	})
 }
 
 // TestNodeWithAnUnconfirmedWriteDoesNotYieldToItsCopy: a follower had stored a write, and did not
@@ -44,16 +44,16 @@ func TestCopyOfANodeCutsNobodyOff(t *testing.T) {
 // follower, and seemed to have started first. Before this was fixed, the follower stopped, and only
 // one disk had the write.
 func TestNodeWithAnUnconfirmedWriteDoesNotYieldToItsCopy(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestNodeWithAnUnconfirmedWriteDoesNotYieldToItsCopy) {
-		return
-	}
-	_, n := oneNode(t, nil)
-	index, term := n.group.logEnd()
-	must(t, n.group.logs.StoreLog(&raft.Log{Index: index + 1, Term: term, Type: raft.LogNoop}))
-	n.yieldTo("0", index, term, "elsewhere")
-	if err := n.fatal.Load(); err != nil {
-		t.Errorf("it stops: %v", *err)
-	}
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		_, n := oneNode(t, nil)
+		index, term := n.group.logEnd()
+		must(t, n.group.logs.StoreLog(&raft.Log{Index: index + 1, Term: term, Type: raft.LogNoop}))
+		n.yieldTo("0", index, term, "elsewhere")
+		if err := n.fatal.Load(); err != nil {
+			t.Errorf("it stops: %v", *err)
+		}
+	})
 }
 
 // TestNodeWhoseLogDiffersStops: two of three nodes came back with old copies of their directories,
@@ -61,10 +61,10 @@ func TestNodeWithAnUnconfirmedWriteDoesNotYieldToItsCopy(t *testing.T) {
 // assumed that the third node had the same entries. Before this was fixed, the third node served
 // values that the others never had.
 func TestNodeWhoseLogDiffersStops(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestNodeWhoseLogDiffersStops) {
-		return
-	}
-	runRestoredMajority(t, 0, false)
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		runRestoredMajority(t, 0, false)
+	})
 }
 
 // TestNodeWithWhatMostHaveLostStops: as above, but the two nodes held several elections after they
@@ -74,19 +74,19 @@ func TestNodeWithWhatMostHaveLostStops(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
-	if clustertest.RanInVirtualTime(t, TestNodeWithWhatMostHaveLostStops) {
-		return
-	}
-	runRestoredMajority(t, 2, false)
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		runRestoredMajority(t, 2, false)
+	})
 }
 
 // TestNodeWhoseLogDiffersStopsWhenTheOthersHaveNoLogLeft: before this was fixed, the third node
 // installed a snapshot of the others, and silently dropped writes that it had acknowledged.
 func TestNodeWhoseLogDiffersStopsWhenTheOthersHaveNoLogLeft(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestNodeWhoseLogDiffersStopsWhenTheOthersHaveNoLogLeft) {
-		return
-	}
-	runRestoredMajority(t, 0, true)
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		runRestoredMajority(t, 0, true)
+	})
 }
 
 // TestOnlyTheNodeThatDiffersStops: as in TestNodeWhoseLogDiffersStops, but the last entry of the
@@ -97,54 +97,54 @@ func TestOnlyTheNodeThatDiffersStops(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
-	if clustertest.RanInVirtualTime(t, TestOnlyTheNodeThatDiffersStops) {
-		return
-	}
-	c := newTestCluster(t, nil)
-	nodes := c.three()
-	odd, restored := nodes[0], nodes[1:]
-	goBack := c.keepCopies(restored...)
-	for range 2 {
-		c.startAgain(nodes...)
-		c.spread("lost")
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c := newTestCluster(t, nil)
+		nodes := c.three()
+		odd, restored := nodes[0], nodes[1:]
+		goBack := c.keepCopies(restored...)
+		for range 2 {
+			c.startAgain(nodes...)
+			c.spread("lost")
+			c.stopAll()
+		}
+		goBack()
+		c.startAgain(restored...)
+		c.spread("after")
 		c.stopAll()
-	}
-	goBack()
-	c.startAgain(restored...)
-	c.spread("after")
-	c.stopAll()
-	odd = c.mustStart(odd.id, odd.peerAddr, 3)
-	first := c.mustStart(restored[0].id, restored[0].peerAddr, 3)
-	clustertest.While(t, "nobody has noticed that the logs differ", func() bool {
-		return first.group.divergence.found() == nil && first.fatal.Load() == nil
+		odd = c.mustStart(odd.id, odd.peerAddr, 3)
+		first := c.mustStart(restored[0].id, restored[0].peerAddr, 3)
+		clustertest.While(t, "nobody has noticed that the logs differ", func() bool {
+			return first.group.divergence.found() == nil && first.fatal.Load() == nil
+		})
+		second := c.mustStart(restored[1].id, restored[1].peerAddr, 3)
+		c.awaitStop(odd)
+		c.spread("later")
+		for _, n := range []*testNode{first, second} {
+			c.awaitValue(n, "after", "1")
+			mustRun(t, n)
+		}
 	})
-	second := c.mustStart(restored[1].id, restored[1].peerAddr, 3)
-	c.awaitStop(odd)
-	c.spread("later")
-	for _, n := range []*testNode{first, second} {
-		c.awaitValue(n, "after", "1")
-		mustRun(t, n)
-	}
 }
 
 // TestNodeOutvotedByOneOldCopyKeepsItsWrites: a write was on two of three nodes, and one of the two
 // came back with an older copy of its directory. The old copy and the third node are a majority
 // without the write. The node that has the write must not drop it silently.
 func TestNodeOutvotedByOneOldCopyKeepsItsWrites(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestNodeOutvotedByOneOldCopyKeepsItsWrites) {
-		return
-	}
-	c := newTestCluster(t, nil)
-	nodes := c.three()
-	whole, copied, late := nodes[0], nodes[1], nodes[2]
-	goBack := c.keepCopies(copied)
-	c.startAgain(whole, copied)
-	c.spread("acknowledged")
-	c.stopAll()
-	goBack()
-	c.startAgain(copied, late)
-	c.spread("after")
-	c.awaitStop(c.mustStart(whole.id, whole.peerAddr, 3))
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c := newTestCluster(t, nil)
+		nodes := c.three()
+		whole, copied, late := nodes[0], nodes[1], nodes[2]
+		goBack := c.keepCopies(copied)
+		c.startAgain(whole, copied)
+		c.spread("acknowledged")
+		c.stopAll()
+		goBack()
+		c.startAgain(copied, late)
+		c.spread("after")
+		c.awaitStop(c.mustStart(whole.id, whole.peerAddr, 3))
+	})
 }
 
 // TestOldCopyOfTheFirstNodeTakesNothingOver: a cluster had grown from one node. This node came back
@@ -214,58 +214,58 @@ func growFromOne(t *testing.T, change func(cfg *Config)) (c *testCluster, first,
 // compared its log only with those of the other voters in its old configuration, and there were
 // none. So it stayed, and led alone whenever it lost contact with the leader for a moment.
 func TestOldCopyOfTheFirstNodeStopsAlthoughItFollows(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestOldCopyOfTheFirstNodeStopsAlthoughItFollows) {
-		return
-	}
-	c, first, second, _, goBack := growFromOne(t, nil)
-	c.kill(first)
-	goBack()
-	c.leader()
-	c.cutOff("n1", true, true)
-	first = c.mustStart(first.id, first.peerAddr, 1, second.GossipAddr())
-	c.awaitReady(first)
-	must(t, tryPut(first, "k", "old"))
-	c.cutOff("n1", true, false)
-	clustertest.While(t, "the old copy still leads", func() bool {
-		id, _, _, ok := first.group.Leader()
-		return !ok || id == first.ID()
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c, first, second, _, goBack := growFromOne(t, nil)
+		c.kill(first)
+		goBack()
+		c.leader()
+		c.cutOff("n1", true, true)
+		first = c.mustStart(first.id, first.peerAddr, 1, second.GossipAddr())
+		c.awaitReady(first)
+		must(t, tryPut(first, "k", "old"))
+		c.cutOff("n1", true, false)
+		clustertest.While(t, "the old copy still leads", func() bool {
+			id, _, _, ok := first.group.Leader()
+			return !ok || id == first.ID()
+		})
+		c.cutOff("n1", false, false)
+		c.awaitStop(first)
+		c.spread("after")
 	})
-	c.cutOff("n1", false, false)
-	c.awaitStop(first)
-	c.spread("after")
 }
 
 // TestOldCopiesOfRemovedNodesStopNobody: two of three nodes were removed, and the last one has
 // everything. Then the two came back with copies of their directories from before the removal. They
 // elect each other, and their log is the longer one, but the last node must not stop.
 func TestOldCopiesOfRemovedNodesStopNobody(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestOldCopiesOfRemovedNodesStopNobody) {
-		return
-	}
-	c := newTestCluster(t, nil)
-	nodes := c.three()
-	removed := nodes[1:]
-	goBack := c.keepCopies(removed...)
-	last := c.startAgain(nodes...)[0]
-	for _, n := range removed {
-		last.must(t, AdminRequest{Op: AdminRemove, Node: n.id})
-	}
-	c.stopAll()
-	goBack()
-	copied := c.startAgain(removed...)
-	for range 20 {
-		c.spread("k")
-	}
-	last = c.mustStart(last.id, last.peerAddr, 3)
-	for _, n := range copied {
-		index := min(last.group.AppliedIndex(), n.group.AppliedIndex())
-		if same, known := last.group.logs.Point(index).Compare(n.group.logs.Point(index)); same || !known {
-			t.Fatalf("the logs do not differ at entry %d", index)
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c := newTestCluster(t, nil)
+		nodes := c.three()
+		removed := nodes[1:]
+		goBack := c.keepCopies(removed...)
+		last := c.startAgain(nodes...)[0]
+		for _, n := range removed {
+			last.must(t, AdminRequest{Op: AdminRemove, Node: n.id})
 		}
-		if last.group.divergence.outdatedBy(t.Context(), n.ID(), index) {
-			t.Errorf("%s takes itself for older than the old copy of %s", last.id, n.id)
+		c.stopAll()
+		goBack()
+		copied := c.startAgain(removed...)
+		for range 20 {
+			c.spread("k")
 		}
-	}
+		last = c.mustStart(last.id, last.peerAddr, 3)
+		for _, n := range copied {
+			index := min(last.group.AppliedIndex(), n.group.AppliedIndex())
+			if same, known := last.group.logs.Point(index).Compare(n.group.logs.Point(index)); same || !known {
+				t.Fatalf("the logs do not differ at entry %d", index)
+			}
+			if last.group.divergence.outdatedBy(t.Context(), n.ID(), index) {
+				t.Errorf("%s takes itself for older than the old copy of %s", last.id, n.id)
+			}
+		}
+	})
 }
 
 // cutOff sets whether messages from a node are lost, and whether messages to it are.
@@ -286,31 +286,31 @@ func TestOldCopyAndALateNodeDoNotOutvoteTheOneThatHasEverything(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
-	if clustertest.RanInVirtualTime(t, TestOldCopyAndALateNodeDoNotOutvoteTheOneThatHasEverything) {
-		return
-	}
-	var whole *testNode
-	c := newTestCluster(t, func(cfg *Config) {
-		if whole != nil && cfg.NodeID == whole.id { // the others ask for votes first
-			cfg.Timing.Heartbeat = callAwaited / 3
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		var whole *testNode
+		c := newTestCluster(t, func(cfg *Config) {
+			if whole != nil && cfg.NodeID == whole.id { // the others ask for votes first
+				cfg.Timing.Heartbeat = callAwaited / 3
+			}
+		})
+		nodes := c.three()
+		late, restored := nodes[1], nodes[2]
+		goBack := c.keepCopies(restored)
+		c.startAgain(nodes[0], restored)
+		c.spread("k")
+		c.stopAll()
+		goBack()
+		whole = nodes[0]
+		for _, n := range []*testNode{whole, late, restored} {
+			c.mustStart(n.id, n.peerAddr, 3)
 		}
+		leader := c.leader()
+		if got, _ := leader.local("k"); got != "1" {
+			t.Fatalf("%s leads, and lacks an acknowledged write, which %s has", leader.id, whole.id)
+		}
+		c.spread("after")
 	})
-	nodes := c.three()
-	late, restored := nodes[1], nodes[2]
-	goBack := c.keepCopies(restored)
-	c.startAgain(nodes[0], restored)
-	c.spread("k")
-	c.stopAll()
-	goBack()
-	whole = nodes[0]
-	for _, n := range []*testNode{whole, late, restored} {
-		c.mustStart(n.id, n.peerAddr, 3)
-	}
-	leader := c.leader()
-	if got, _ := leader.local("k"); got != "1" {
-		t.Fatalf("%s leads, and lacks an acknowledged write, which %s has", leader.id, whole.id)
-	}
-	c.spread("after")
 }
 
 // TestOldCopyOfTheFirstNodeAcknowledgesNothing: after a power failure, one of three nodes stayed
@@ -322,25 +322,25 @@ func TestOldCopyOfTheFirstNodeAcknowledgesNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
-	if clustertest.RanInVirtualTime(t, TestOldCopyOfTheFirstNodeAcknowledgesNothing) {
-		return
-	}
-	slow := ""
-	c, first, whole, _, goBack := growFromOne(t, func(cfg *Config) {
-		if cfg.NodeID == slow { // so that the other node stands for election first
-			cfg.Timing.Heartbeat = 10 * time.Second
-		}
-	})
-	c.stopAll()
-	goBack()
-	slow = whole.id
-	whole = c.mustStart(whole.id, whole.peerAddr, 0)
-	first = c.mustStart(first.id, first.peerAddr, 1, whole.GossipAddr())
-	clustertest.While(t, "the old copy goes on", func() bool {
-		if err := tryPut(first, "lost", "1"); err == nil {
-			t.Fatal("the old copy acknowledges a write that nobody else has")
-		}
-		return first.fatal.Load() == nil
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		slow := ""
+		c, first, whole, _, goBack := growFromOne(t, func(cfg *Config) {
+			if cfg.NodeID == slow { // so that the other node stands for election first
+				cfg.Timing.Heartbeat = 10 * time.Second
+			}
+		})
+		c.stopAll()
+		goBack()
+		slow = whole.id
+		whole = c.mustStart(whole.id, whole.peerAddr, 0)
+		first = c.mustStart(first.id, first.peerAddr, 1, whole.GossipAddr())
+		clustertest.While(t, "the old copy goes on", func() bool {
+			if err := tryPut(first, "lost", "1"); err == nil {
+				t.Fatal("the old copy acknowledges a write that nobody else has")
+			}
+			return first.fatal.Load() == nil
+		})
 	})
 }
 
@@ -405,19 +405,19 @@ func runOldCopyAmongNewVoters(t *testing.T, gossips bool) {
 }
 
 func TestOldCopyFindsAVoterThatHasMoved(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestOldCopyFindsAVoterThatHasMoved) {
-		return
-	}
-	c := newTestCluster(t, nil)
-	c.three()
-	c.spread("k")
-	followers := c.others(c.leader())
-	old, moved := followers[0], followers[1]
-	old.addrs.Move(gossip.Member{ID: moved.ID(), PeerAddr: c.host + ":1"})
-	later := old.group.instance().laterLogs(exceedsRequest{})
-	if addr := old.addrs.Get(moved.ID()).PeerAddr; len(later) != 2 || addr != moved.peerAddr {
-		t.Errorf("it has heard from %q, and looks for %s at %s instead of %s", later, moved.id, addr, moved.peerAddr)
-	}
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c := newTestCluster(t, nil)
+		c.three()
+		c.spread("k")
+		followers := c.others(c.leader())
+		old, moved := followers[0], followers[1]
+		old.addrs.Move(gossip.Member{ID: moved.ID(), PeerAddr: c.host + ":1"})
+		later := old.group.instance().laterLogs(exceedsRequest{})
+		if addr := old.addrs.Get(moved.ID()).PeerAddr; len(later) != 2 || addr != moved.peerAddr {
+			t.Errorf("it has heard from %q, and looks for %s at %s instead of %s", later, moved.id, addr, moved.peerAddr)
+		}
+	})
 }
 
 func runRestoredMajority(t *testing.T, elections int, compacts bool) {
@@ -526,36 +526,36 @@ func (s *raftInstance) compactTo(trailing uint64) error {
 // election after election, which none of them was allowed to win. The new voter caught up with
 // their terms only by luck.
 func TestNewVoterWithTheLongestLogIsElectedAfterARestart(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestNewVoterWithTheLongestLogIsElectedAfterARestart) {
-		return
-	}
-	restarted := false
-	c, leader, a, b := threeNodes(t, func(cfg *Config) {
-		if restarted && cfg.NodeID == "n4" { // the others ask for votes more often
-			cfg.Timing.Heartbeat *= 6
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		restarted := false
+		c, leader, a, b := threeNodes(t, func(cfg *Config) {
+			if restarted && cfg.NodeID == "n4" { // the others ask for votes more often
+				cfg.Timing.Heartbeat *= 6
+			}
+		})
+		n4 := c.mustStart("n4", "", 0, leader.GossipAddr())
+		c.awaitReady(n4)
+		c.spread("k")
+		c.isolate(a, true)
+		c.isolate(b, true)
+		leader.group.instance().raft.AddVoter(raft.ServerID(n4.ID()), raft.ServerAddress(n4.ID()), 0, changeTimeout)
+		clustertest.While(t, "n4 does not know of its vote", func() bool {
+			_, votes := n4.group.instance().voters()
+			return !votes
+		})
+		before := n4.group.stable.Term()
+		c.stopAll()
+		c.mu.Lock()
+		clear(c.cut)
+		c.mu.Unlock()
+		restarted = true
+		n4 = c.mustStart(n4.id, n4.peerAddr, 0)
+		for _, n := range []*testNode{a, b} {
+			c.mustStart(n.id, n.peerAddr, 3, n4.GossipAddr())
+		}
+		if elections := c.leader().group.stable.Term() - before; elections > 3 {
+			t.Errorf("it took %d elections", elections)
 		}
 	})
-	n4 := c.mustStart("n4", "", 0, leader.GossipAddr())
-	c.awaitReady(n4)
-	c.spread("k")
-	c.isolate(a, true)
-	c.isolate(b, true)
-	leader.group.instance().raft.AddVoter(raft.ServerID(n4.ID()), raft.ServerAddress(n4.ID()), 0, changeTimeout)
-	clustertest.While(t, "n4 does not know of its vote", func() bool {
-		_, votes := n4.group.instance().voters()
-		return !votes
-	})
-	before := n4.group.stable.Term()
-	c.stopAll()
-	c.mu.Lock()
-	clear(c.cut)
-	c.mu.Unlock()
-	restarted = true
-	n4 = c.mustStart(n4.id, n4.peerAddr, 0)
-	for _, n := range []*testNode{a, b} {
-		c.mustStart(n.id, n.peerAddr, 3, n4.GossipAddr())
-	}
-	if elections := c.leader().group.stable.Term() - before; elections > 3 {
-		t.Errorf("it took %d elections", elections)
-	}
 }

@@ -11,19 +11,19 @@ import (
 )
 
 func TestRecoveryRefusesAHalfHealedDirectory(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestRecoveryRefusesAHalfHealedDirectory) {
-		return
-	}
-	c, n := oneNode(t, nil)
-	c.write("a part", "1")
-	c.kill(n)
-	identity, err := datadir.OpenIdentity(vfs.OS(), n.cfg.Dir, "")
-	must(t, err)
-	must(t, identity.Update(func(id *datadir.Identity) error {
-		id.Healing = &datadir.Healing{Fault: datadir.Damaged, Old: "n1~old"}
-		return nil
-	}))
-	if _, err := datadir.Recover(n.cfg.Dir); !errors.Is(err, ErrIdentity) || !strings.Contains(err.Error(), datadir.AsideDir(n.cfg.Dir, "n1~old")) {
-		t.Errorf("the recovery ends with %v", err)
-	}
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c, n := oneNode(t, nil)
+		c.write("a part", "1")
+		c.kill(n)
+		identity, err := datadir.OpenIdentity(vfs.OS(), n.cfg.Dir, "")
+		must(t, err)
+		must(t, identity.Update(func(id *datadir.Identity) error {
+			id.Healing = &datadir.Healing{Fault: datadir.Damaged, Old: "n1~old"}
+			return nil
+		}))
+		if _, err := datadir.Recover(n.cfg.Dir); !errors.Is(err, ErrIdentity) || !strings.Contains(err.Error(), datadir.AsideDir(n.cfg.Dir, "n1~old")) {
+			t.Errorf("the recovery ends with %v", err)
+		}
+	})
 }

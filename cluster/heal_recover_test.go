@@ -76,24 +76,24 @@ func TestRecoveryKilledAtAnyStepIsFinishedByTheNext(t *testing.T) {
 // the old one. Before this was fixed, the node did not start any more when this segment was full,
 // although it had the only copy of the data.
 func TestRecoveredNodeStartsAgain(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestRecoveredNodeStartsAgain) {
-		return
-	}
-	c, n := oneNode(t, func(cfg *Config) { cfg.Engine.SegmentBytes = 16 << 10 })
-	c.write("old", "1")
-	c.kill(n)
-	if _, err := datadir.Recover(filepath.Join(c.dir, "n1")); err != nil {
-		t.Fatal(err)
-	}
-	n = c.startAgain(n)[0]
-	fill(t, n, "new", 20, 1<<10) // more than a segment
-	c.kill(n)
-	n = c.startAgain(n)[0]
-	for _, key := range []string{"old", "new0", "new19"} {
-		if _, ok := n.local(key); !ok {
-			t.Errorf("%s is lost", key)
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c, n := oneNode(t, func(cfg *Config) { cfg.Engine.SegmentBytes = 16 << 10 })
+		c.write("old", "1")
+		c.kill(n)
+		if _, err := datadir.Recover(filepath.Join(c.dir, "n1")); err != nil {
+			t.Fatal(err)
 		}
-	}
+		n = c.startAgain(n)[0]
+		fill(t, n, "new", 20, 1<<10) // more than a segment
+		c.kill(n)
+		n = c.startAgain(n)[0]
+		for _, key := range []string{"old", "new0", "new19"} {
+			if _, ok := n.local(key); !ok {
+				t.Errorf("%s is lost", key)
+			}
+		}
+	})
 }
 
 // TestNewClusterReplacesNoBackupOfTheOldOne: a new cluster is made from an old copy of the data,
@@ -132,25 +132,25 @@ func TestNewClusterReplacesNoBackupOfTheOldOne(t *testing.T) {
 }
 
 func TestRecoverRefusesWhatItCannotKnow(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestRecoverRefusesWhatItCannotKnow) {
-		return
-	}
-	if _, err := datadir.Inspect(t.TempDir()); !errors.Is(err, ErrIdentity) {
-		t.Errorf("an empty directory: %v", err)
-	}
-	c, n := oneNode(t, nil)
-	if _, err := datadir.Recover(n.cfg.Dir); !errors.Is(err, bitcask.ErrLocked) {
-		t.Errorf("a running node: %v", err)
-	}
-	alone := c.mustStart("n2", "", 0)
-	c.kill(alone)
-	if _, err := datadir.Recover(alone.cfg.Dir); err == nil || !strings.Contains(err.Error(), "in no cluster yet") {
-		t.Errorf("a node without a cluster: %v", err)
-	}
-	a, b := &datadir.Recovery{LastTerm: 3, Last: 10}, &datadir.Recovery{LastTerm: 2, Last: 99}
-	if !a.NewerThan(b) || b.NewerThan(a) || a.NewerThan(a) {
-		t.Error("the log of a higher term is the newer one")
-	}
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		if _, err := datadir.Inspect(t.TempDir()); !errors.Is(err, ErrIdentity) {
+			t.Errorf("an empty directory: %v", err)
+		}
+		c, n := oneNode(t, nil)
+		if _, err := datadir.Recover(n.cfg.Dir); !errors.Is(err, bitcask.ErrLocked) {
+			t.Errorf("a running node: %v", err)
+		}
+		alone := c.mustStart("n2", "", 0)
+		c.kill(alone)
+		if _, err := datadir.Recover(alone.cfg.Dir); err == nil || !strings.Contains(err.Error(), "in no cluster yet") {
+			t.Errorf("a node without a cluster: %v", err)
+		}
+		a, b := &datadir.Recovery{LastTerm: 3, Last: 10}, &datadir.Recovery{LastTerm: 2, Last: 99}
+		if !a.NewerThan(b) || b.NewerThan(a) || a.NewerThan(a) {
+			t.Error("the log of a higher term is the newer one")
+		}
+	})
 }
 
 // TestSalvagedStoreBecomesACluster: damage may keep every node from starting. Then a new cluster
@@ -180,22 +180,22 @@ func TestSalvagedStoreBecomesACluster(t *testing.T) {
 // TestSalvagedStoreIsNotTakenForTheNodesOwn: a salvaged store has a new log or none. With it, the
 // node would vote as if its old log had never existed.
 func TestSalvagedStoreIsNotTakenForTheNodesOwn(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestSalvagedStoreIsNotTakenForTheNodesOwn) {
-		return
-	}
-	c, n := oneNode(t, nil)
-	c.write("k", "1")
-	c.kill(n)
-	cask := filepath.Join(datadir.Group(n.cfg.Dir), "cask")
-	must(t, os.Rename(cask, cask+".old"))
-	if _, err := bitcask.Salvage(t.Context(), cask+".old", cask, &bitcask.Options{Replicated: true}); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := c.start(n.id, n.peerAddr, 1); !errors.Is(err, ErrIdentity) || !strings.Contains(err.Error(), "salvage") {
-		t.Errorf("it starts with %v", err)
-	}
-	must(t, os.RemoveAll(datadir.Group(n.cfg.Dir)))
-	if _, err := c.start(n.id, n.peerAddr, 1); !errors.Is(err, ErrIdentity) {
-		t.Errorf("without its data it starts with %v", err)
-	}
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c, n := oneNode(t, nil)
+		c.write("k", "1")
+		c.kill(n)
+		cask := filepath.Join(datadir.Group(n.cfg.Dir), "cask")
+		must(t, os.Rename(cask, cask+".old"))
+		if _, err := bitcask.Salvage(t.Context(), cask+".old", cask, &bitcask.Options{Replicated: true}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.start(n.id, n.peerAddr, 1); !errors.Is(err, ErrIdentity) || !strings.Contains(err.Error(), "salvage") {
+			t.Errorf("it starts with %v", err)
+		}
+		must(t, os.RemoveAll(datadir.Group(n.cfg.Dir)))
+		if _, err := c.start(n.id, n.peerAddr, 1); !errors.Is(err, ErrIdentity) {
+			t.Errorf("without its data it starts with %v", err)
+		}
+	})
 }

@@ -25,55 +25,55 @@ func TestDeposedLeaderStopsNoHealthyNode(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
-	if clustertest.RanInVirtualTime(t, TestDeposedLeaderStopsNoHealthyNode) {
-		return
-	}
-	var disks faultyDisks
-	c, old, deposed, full := threeNodes(t, disks.install)
-	standby := c.mustStart("n4", "", 0, old.GossipAddr())
-	c.awaitReady(standby)
-	c.spread("before")
-	c.isolate(standby, true)
-	disputed := standby.group.store.LastIndex() + saferaft.MaxAppendEntries // the last entry of one request
-	for old.group.store.LastIndex() < disputed-1 {
-		must(t, tryPut(old, "k", "1"))
-	}
-	clustertest.While(t, "a voter lacks entries", func() bool {
-		return min(deposed.group.AppliedIndex(), full.group.AppliedIndex()) < disputed-1
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		var disks faultyDisks
+		c, old, deposed, full := threeNodes(t, disks.install)
+		standby := c.mustStart("n4", "", 0, old.GossipAddr())
+		c.awaitReady(standby)
+		c.spread("before")
+		c.isolate(standby, true)
+		disputed := standby.group.store.LastIndex() + saferaft.MaxAppendEntries // the last entry of one request
+		for old.group.store.LastIndex() < disputed-1 {
+			must(t, tryPut(old, "k", "1"))
+		}
+		clustertest.While(t, "a voter lacks entries", func() bool {
+			return min(deposed.group.AppliedIndex(), full.group.AppliedIndex()) < disputed-1
+		})
+
+		deliver, held := deposed.holdEntry(t, standby, disputed)
+		disks.fill(full.id) // it votes, and stores nothing
+		c.isolate(old, true)
+		_ = tryPut(old, "k", "2") // only the old leader has this entry
+		first := <-held
+		deposed.group.instance().raft.Barrier(0) // one more entry, so that raft has a reason for another request
+
+		c.isolate(deposed, true)
+		c.mu.Lock()
+		c.cut[[2]string{old.id, full.id}], c.cut[[2]string{full.id, old.id}] = false, false
+		c.mu.Unlock()
+		clustertest.While(t, "the old leader is not elected", func() bool { return old.group.instance().raft.State() != raft.Leader })
+		disks.heal(full.id)
+		c.awaitValue(old, "k", "2")
+		c.isolate(deposed, false) // its requests to the standby are still held back
+		c.awaitValue(deposed, "k", "2")
+
+		first.Respond(nil, errors.New("the connection broke"))
+		select {
+		case second := <-held:
+			applies := pauseApplying(t)
+			_, _ = deliver(second) // the sender no longer waits for the answers
+			_, _ = deliver(first)
+			applies()
+		case <-time.After(time.Second):
+		}
+		c.isolate(standby, false)
+		clustertest.While(t, "the standby does not catch up", func() bool {
+			got, _ := standby.local("k")
+			return got != "2" && standby.fatal.Load() == nil
+		})
+		mustRun(t, standby)
 	})
-
-	deliver, held := deposed.holdEntry(t, standby, disputed)
-	disks.fill(full.id) // it votes, and stores nothing
-	c.isolate(old, true)
-	_ = tryPut(old, "k", "2") // only the old leader has this entry
-	first := <-held
-	deposed.group.instance().raft.Barrier(0) // one more entry, so that raft has a reason for another request
-
-	c.isolate(deposed, true)
-	c.mu.Lock()
-	c.cut[[2]string{old.id, full.id}], c.cut[[2]string{full.id, old.id}] = false, false
-	c.mu.Unlock()
-	clustertest.While(t, "the old leader is not elected", func() bool { return old.group.instance().raft.State() != raft.Leader })
-	disks.heal(full.id)
-	c.awaitValue(old, "k", "2")
-	c.isolate(deposed, false) // its requests to the standby are still held back
-	c.awaitValue(deposed, "k", "2")
-
-	first.Respond(nil, errors.New("the connection broke"))
-	select {
-	case second := <-held:
-		applies := pauseApplying(t)
-		_, _ = deliver(second) // the sender no longer waits for the answers
-		_, _ = deliver(first)
-		applies()
-	case <-time.After(time.Second):
-	}
-	c.isolate(standby, false)
-	clustertest.While(t, "the standby does not catch up", func() bool {
-		got, _ := standby.local("k")
-		return got != "2" && standby.fatal.Load() == nil
-	})
-	mustRun(t, standby)
 }
 
 // holdEntry holds back the requests to a node that contain the entry with the given index. Requests

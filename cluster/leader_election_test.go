@@ -15,17 +15,17 @@ import (
 // voters. Before this was fixed, the node needed two votes of five. The other three voters could
 // have acknowledged a write meanwhile, and the new leader made them drop it.
 func TestNewVotersCountInAnElection(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestNewVotersCountInAnElection) {
-		return
-	}
-	n := newTestCluster(t, nil).mustStart("n1", "", 9)
-	others, setVoters := n.playVoters(t)
-	setVoters(n.ID(), "leader", "b")
-	rpc := <-others.Consumer() // the first request for a pre-vote
-	n.stand(t)
-	setVoters(n.ID(), "leader", "b", "c")
-	setVoters(n.ID(), "leader", "b", "c", "d")
-	wantNoLeaderByTwoVotes(t, others, rpc)
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		n := newTestCluster(t, nil).mustStart("n1", "", 9)
+		others, setVoters := n.playVoters(t)
+		setVoters(n.ID(), "leader", "b")
+		rpc := <-others.Consumer() // the first request for a pre-vote
+		n.stand(t)
+		setVoters(n.ID(), "leader", "b", "c")
+		setVoters(n.ID(), "leader", "b", "c", "d")
+		wantNoLeaderByTwoVotes(t, others, rpc)
+	})
 }
 
 // TestNewVotersInASnapshotCountInAnElection is the same without an order to take over: the two new
@@ -34,25 +34,25 @@ func TestNewVotersInASnapshotCountInAnElection(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
-	if clustertest.RanInVirtualTime(t, TestNewVotersInASnapshotCountInAnElection) {
-		return
-	}
-	c := newTestCluster(t, nil)
-	source := c.mustStart("n1", "", 1)
-	for range 3 {
-		c.write("k", "1")
-	}
-	n := c.mustStart("n2", "", 9)
-	others, setVoters := n.playVoters(t)
-	setVoters(n.ID(), "leader", "b")
-	rpc := <-others.Consumer() // the first request for a pre-vote
-	clustertest.While(t, "the snapshot is not adopted", func() bool {
-		req, data := source.newestSnapshot(t)
-		req.Term, req.Configuration = 6, encodeVoters(n.ID(), "leader", "b", "c", "d")
-		var resp raft.InstallSnapshotResponse
-		return others.InstallSnapshot("r", n.raftAddr(), req, &resp, data) != nil || !resp.Success
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c := newTestCluster(t, nil)
+		source := c.mustStart("n1", "", 1)
+		for range 3 {
+			c.write("k", "1")
+		}
+		n := c.mustStart("n2", "", 9)
+		others, setVoters := n.playVoters(t)
+		setVoters(n.ID(), "leader", "b")
+		rpc := <-others.Consumer() // the first request for a pre-vote
+		clustertest.While(t, "the snapshot is not adopted", func() bool {
+			req, data := source.newestSnapshot(t)
+			req.Term, req.Configuration = 6, encodeVoters(n.ID(), "leader", "b", "c", "d")
+			var resp raft.InstallSnapshotResponse
+			return others.InstallSnapshot("r", n.raftAddr(), req, &resp, data) != nil || !resp.Success
+		})
+		wantNoLeaderByTwoVotes(t, others, rpc)
 	})
-	wantNoLeaderByTwoVotes(t, others, rpc)
 }
 
 // wantNoLeaderByTwoVotes answers a candidate's requests, beginning with rpc. In term 7, the
@@ -114,27 +114,27 @@ func (n *testNode) playVoters(t *testing.T) (others *raft.NetworkTransport, setV
 // leader, by voters that had replaced others meanwhile. Both led in one term, and the other one
 // showed old values.
 func TestDeposedLeadersSnapshotMakesNoSecondLeader(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestDeposedLeadersSnapshotMakesNoSecondLeader) {
-		return
-	}
-	c := newTestCluster(t, nil)
-	leader := c.mustStart("n1", "", 1)
-	c.write("k", "1")
-	behind := c.mustStart("n2", "", 3) // it waits for two others
-	send := func(term uint64) error {
-		req, data := leader.newestSnapshot(t)
-		req.Term = term
-		req.Configuration = encodeVoters(behind.ID())
-		return rawTransport(t).InstallSnapshot("r", behind.raftAddr(), req, &raft.InstallSnapshotResponse{}, data)
-	}
-	term := leader.group.term()
-	if send(term-1) == nil {
-		behind.stand(t)
-		clustertest.While(t, "n2 is not elected", func() bool { return behind.group.instance().raft.State() != raft.Leader })
-		t.Fatalf("n1 leads in term %d, and n2 in term %d", term, behind.group.term())
-	}
-	must(t, send(term))
-	c.awaitValue(behind, "k", "1")
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c := newTestCluster(t, nil)
+		leader := c.mustStart("n1", "", 1)
+		c.write("k", "1")
+		behind := c.mustStart("n2", "", 3) // it waits for two others
+		send := func(term uint64) error {
+			req, data := leader.newestSnapshot(t)
+			req.Term = term
+			req.Configuration = encodeVoters(behind.ID())
+			return rawTransport(t).InstallSnapshot("r", behind.raftAddr(), req, &raft.InstallSnapshotResponse{}, data)
+		}
+		term := leader.group.term()
+		if send(term-1) == nil {
+			behind.stand(t)
+			clustertest.While(t, "n2 is not elected", func() bool { return behind.group.instance().raft.State() != raft.Leader })
+			t.Fatalf("n1 leads in term %d, and n2 in term %d", term, behind.group.term())
+		}
+		must(t, send(term))
+		c.awaitValue(behind, "k", "1")
+	})
 }
 
 // TestLeaderThatDiesDuringARemovalIsReplaced: one of four voters is being removed, and the leader
@@ -142,25 +142,25 @@ func TestDeposedLeadersSnapshotMakesNoSecondLeader(t *testing.T) {
 // the node to be removed had the longest log, so it refused its vote to the others, and it did not
 // stand itself.
 func TestLeaderThatDiesDuringARemovalIsReplaced(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestLeaderThatDiesDuringARemovalIsReplaced) {
-		return
-	}
-	c, leader, removed, b := threeNodes(t, nil)
-	fourth := c.mustStart("n4", "", 0, leader.GossipAddr())
-	c.awaitMembers(leader, "n1:Voter", "n2:Voter", "n3:Voter", "n4:Nonvoter")
-	r := leader.group.instance().raft
-	must(t, r.AddVoter(raft.ServerID(fourth.ID()), raft.ServerAddress(fourth.ID()), 0, changeTimeout).Error())
-	c.awaitReady(removed, b, fourth)
-	c.mu.Lock()
-	for _, n := range []*testNode{b, fourth} {
-		c.cut[[2]string{leader.id, n.id}] = true
-	}
-	c.mu.Unlock()
-	leader.conns.drop()
-	r.RemoveServer(raft.ServerID(removed.ID()), 0, changeTimeout)
-	clustertest.While(t, "it leads without a majority", func() bool { return r.State() == raft.Leader })
-	c.kill(leader)
-	c.write("k", "1")
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c, leader, removed, b := threeNodes(t, nil)
+		fourth := c.mustStart("n4", "", 0, leader.GossipAddr())
+		c.awaitMembers(leader, "n1:Voter", "n2:Voter", "n3:Voter", "n4:Nonvoter")
+		r := leader.group.instance().raft
+		must(t, r.AddVoter(raft.ServerID(fourth.ID()), raft.ServerAddress(fourth.ID()), 0, changeTimeout).Error())
+		c.awaitReady(removed, b, fourth)
+		c.mu.Lock()
+		for _, n := range []*testNode{b, fourth} {
+			c.cut[[2]string{leader.id, n.id}] = true
+		}
+		c.mu.Unlock()
+		leader.conns.drop()
+		r.RemoveServer(raft.ServerID(removed.ID()), 0, changeTimeout)
+		clustertest.While(t, "it leads without a majority", func() bool { return r.State() == raft.Leader })
+		c.kill(leader)
+		c.write("k", "1")
+	})
 }
 
 // TestCandidateForgetsItsDeadLeader: a node misses its leader for a moment, and is then told to
@@ -168,33 +168,33 @@ func TestLeaderThatDiesDuringARemovalIsReplaced(t *testing.T) {
 // Before this was fixed, the node refused its vote to the only other one, which had everything,
 // because it still named the dead leader as its own.
 func TestCandidateForgetsItsDeadLeader(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestCandidateForgetsItsDeadLeader) {
-		return
-	}
-	c, leader, candidate, _ := threeNodes(t, nil)
-	first := candidate.group.instance()
-	r := first.raft
-	hears := func(hears bool) {
-		c.mu.Lock()
-		c.cut[[2]string{leader.id, candidate.id}] = !hears
-		c.mu.Unlock()
-		if !hears {
-			leader.conns.drop()
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c, leader, candidate, _ := threeNodes(t, nil)
+		first := candidate.group.instance()
+		r := first.raft
+		hears := func(hears bool) {
+			c.mu.Lock()
+			c.cut[[2]string{leader.id, candidate.id}] = !hears
+			c.mu.Unlock()
+			if !hears {
+				leader.conns.drop()
+			}
 		}
-	}
-	heard := func() bool {
-		_, id := r.LeaderWithID()
-		return id != "" || first.stuck.Load() != nil
-	}
-	for !heard() || r.State() == raft.Follower { // again if it had already begun another election
-		hears(false)
-		clustertest.While(t, "it does not miss its leader", func() bool { return r.State() != raft.Candidate })
-		candidate.stand(t)
-		hears(true)
-		clustertest.While(t, "it does not hear from its leader", func() bool { return !heard() })
-		hears(false)
-	}
-	c.write("k", "1")
-	c.kill(leader)
-	c.write("k", "2")
+		heard := func() bool {
+			_, id := r.LeaderWithID()
+			return id != "" || first.stuck.Load() != nil
+		}
+		for !heard() || r.State() == raft.Follower { // again if it had already begun another election
+			hears(false)
+			clustertest.While(t, "it does not miss its leader", func() bool { return r.State() != raft.Candidate })
+			candidate.stand(t)
+			hears(true)
+			clustertest.While(t, "it does not hear from its leader", func() bool { return !heard() })
+			hears(false)
+		}
+		c.write("k", "1")
+		c.kill(leader)
+		c.write("k", "2")
+	})
 }

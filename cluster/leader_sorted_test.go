@@ -29,17 +29,17 @@ func (p sortingPeers) Call(ctx context.Context, addr string, ch Channel, req []b
 }
 
 func TestNodeThatSortsIsNotMadeTheLeader(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestNodeThatSortsIsNotMadeTheLeader) {
-		return
-	}
-	var sortedAt sync.Map
-	c, leader, slow, quick := threeNodes(t, func(cfg *Config) { cfg.Peers = sortingPeers{cfg.Peers, &sortedAt} })
-	soon := time.Now().Add(10 * time.Second)
-	sortedAt.Store(quick, soon)
-	sortedAt.Store(slow, soon.Add(time.Hour))
-	leader.mustRefuse(t, AdminRequest{Op: AdminTransfer, Node: slow.id}, "still sorting")
-	leader.Group().HandOver(t.Context())
-	if early := time.Until(soon); early > 0 || c.leader() != quick {
-		t.Errorf("%s leads, %v before %s has sorted its keys", c.leader().id, early, quick.id)
-	}
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		var sortedAt sync.Map
+		c, leader, slow, quick := threeNodes(t, func(cfg *Config) { cfg.Peers = sortingPeers{cfg.Peers, &sortedAt} })
+		soon := time.Now().Add(10 * time.Second)
+		sortedAt.Store(quick, soon)
+		sortedAt.Store(slow, soon.Add(time.Hour))
+		leader.mustRefuse(t, AdminRequest{Op: AdminTransfer, Node: slow.id}, "still sorting")
+		leader.Group().HandOver(t.Context())
+		if early := time.Until(soon); early > 0 || c.leader() != quick {
+			t.Errorf("%s leads, %v before %s has sorted its keys", c.leader().id, early, quick.id)
+		}
+	})
 }

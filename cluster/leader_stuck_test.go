@@ -73,57 +73,57 @@ func TestLeaderWhoseProposerIsStuckIsReplaced(t *testing.T) {
 }
 
 func TestOnlyNodeServesAgainWhenItsProposerDoes(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestOnlyNodeServesAgainWhenItsProposerDoes) {
-		return
-	}
-	c, n := oneNode(t, stuckSoon)
-	term := n.group.LeaderTerm()
-	release := stick(t, n)
-	n.awaitReason(t, "stuck")
-	if n.ClusterStatus(t.Context()).Writes {
-		t.Error("the status says that writes are possible")
-	}
-	err := release()
-	c.awaitReady(n)
-	c.write("last", "1")
-	if _, applied := n.local("stuck"); applied && Definite(err) || !applied && err == nil {
-		t.Errorf("applied: %v, but the outcome was %v", applied, err)
-	}
-	if now := n.group.LeaderTerm(); now != term {
-		t.Errorf("the term went from %d to %d", term, now)
-	}
-}
-
-// One operation takes longer than the limit, because each of its reads is slow.
-func TestSlowReadsAreNotTakenForAStuckProposer(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestSlowReadsAreNotTakenForAStuckProposer) {
-		return
-	}
-	c, n := oneNode(t, stuckSoon)
-	c.write("k", "v")
-	n.group.Propose(t.Context(), 1, 16, func(tx *Tx, _ int) {
-		for range 40 {
-			time.Sleep(50 * time.Millisecond) // the disk
-			_, _, _, _ = tx.Get([]byte("k"))
-			if err := n.group.watch.Stalled(); err != nil {
-				t.Error(err)
-				return
-			}
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c, n := oneNode(t, stuckSoon)
+		term := n.group.LeaderTerm()
+		release := stick(t, n)
+		n.awaitReason(t, "stuck")
+		if n.ClusterStatus(t.Context()).Writes {
+			t.Error("the status says that writes are possible")
+		}
+		err := release()
+		c.awaitReady(n)
+		c.write("last", "1")
+		if _, applied := n.local("stuck"); applied && Definite(err) || !applied && err == nil {
+			t.Errorf("applied: %v, but the outcome was %v", applied, err)
+		}
+		if now := n.group.LeaderTerm(); now != term {
+			t.Errorf("the term went from %d to %d", term, now)
 		}
 	})
 }
 
-func TestManyQuickOperationsDoNotHoldUpTheFirst(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestManyQuickOperationsDoNotHoldUpTheFirst) {
-		return
-	}
-	_, n := oneNode(t, func(cfg *Config) { cfg.Timing.Write = time.Minute })
-	before := n.group.Counters().Entries.Load()
-	errs := n.group.Propose(t.Context(), 200, 200, func(tx *Tx, i int) {
-		time.Sleep(time.Millisecond) // the work
-		_ = tx.Put([]byte{'k', byte(i)}, nil, 0)
+// One operation takes longer than the limit, because each of its reads is slow.
+func TestSlowReadsAreNotTakenForAStuckProposer(t *testing.T) {
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c, n := oneNode(t, stuckSoon)
+		c.write("k", "v")
+		n.group.Propose(t.Context(), 1, 16, func(tx *Tx, _ int) {
+			for range 40 {
+				time.Sleep(50 * time.Millisecond) // the disk
+				_, _, _, _ = tx.Get([]byte("k"))
+				if err := n.group.watch.Stalled(); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
 	})
-	if entries := n.group.Counters().Entries.Load() - before; errs != nil || entries < 3 {
-		t.Errorf("200 ms of operations went into %d entries: %v", entries, errors.Join(errs...))
-	}
+}
+
+func TestManyQuickOperationsDoNotHoldUpTheFirst(t *testing.T) {
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		_, n := oneNode(t, func(cfg *Config) { cfg.Timing.Write = time.Minute })
+		before := n.group.Counters().Entries.Load()
+		errs := n.group.Propose(t.Context(), 200, 200, func(tx *Tx, i int) {
+			time.Sleep(time.Millisecond) // the work
+			_ = tx.Put([]byte{'k', byte(i)}, nil, 0)
+		})
+		if entries := n.group.Counters().Entries.Load() - before; errs != nil || entries < 3 {
+			t.Errorf("200 ms of operations went into %d entries: %v", entries, errors.Join(errs...))
+		}
+	})
 }

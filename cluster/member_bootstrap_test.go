@@ -581,63 +581,63 @@ func TestLostFounderThatReturnsLeavesOneCluster(t *testing.T) {
 // TestFounderThatLostItsDiskTakesItsPlace: n3 had agreed to found a cluster, and lost its disk
 // before the cluster existed.
 func TestFounderThatLostItsDiskTakesItsPlace(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestFounderThatLostItsDiskTakesItsPlace) {
-		return
-	}
-	c := newTestCluster(t, nil)
-	set := &datadir.Founders{ClusterID: uuid.NewString()}
-	var identities []*datadir.IdentityStore
-	for _, name := range []string{"n1", "n2", "n3"} {
-		identity, err := datadir.OpenIdentity(vfs.OS(), filepath.Join(c.dir, name), name)
-		must(t, err)
-		identities = append(identities, identity)
-		set.Members = append(set.Members, datadir.Founder{ID: identity.Get().ID})
-	}
-	for _, identity := range identities {
-		agreeTo(t, identity, set)
-	}
-	n1 := c.mustStart("n1", "", 3)
-	c.mustStart("n2", "", 3, n1.GossipAddr())
-	n3 := c.mustStart("n3+new", "", 3, n1.GossipAddr())
-	n3.awaitReason(t, "raftcask cluster remove n3")
-	c.write("a", "1")
-	c.leader().must(t, AdminRequest{Op: AdminRemove, Node: "n3"})
-	c.awaitReady(n3)
-	c.awaitValue(n3, "a", "1")
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c := newTestCluster(t, nil)
+		set := &datadir.Founders{ClusterID: uuid.NewString()}
+		var identities []*datadir.IdentityStore
+		for _, name := range []string{"n1", "n2", "n3"} {
+			identity, err := datadir.OpenIdentity(vfs.OS(), filepath.Join(c.dir, name), name)
+			must(t, err)
+			identities = append(identities, identity)
+			set.Members = append(set.Members, datadir.Founder{ID: identity.Get().ID})
+		}
+		for _, identity := range identities {
+			agreeTo(t, identity, set)
+		}
+		n1 := c.mustStart("n1", "", 3)
+		c.mustStart("n2", "", 3, n1.GossipAddr())
+		n3 := c.mustStart("n3+new", "", 3, n1.GossipAddr())
+		n3.awaitReason(t, "raftcask cluster remove n3")
+		c.write("a", "1")
+		c.leader().must(t, AdminRequest{Op: AdminRemove, Node: "n3"})
+		c.awaitReady(n3)
+		c.awaitValue(n3, "a", "1")
+	})
 }
 
 // TestNodeThatIsNotTakenKnowsWhy: before this was fixed, only the leader's log said why the cluster
 // did not accept a node.
 func TestNodeThatIsNotTakenKnowsWhy(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestNodeThatIsNotTakenKnowsWhy) {
-		return
-	}
-	c, leader, taken, _ := threeNodes(t, nil)
-	log := c.keepLog()
-	why := "has a member " + taken.id + " already"
-	c.mustStart(taken.id+"+new", "", 0, leader.GossipAddr()).awaitReason(t, why)
-	if !strings.Contains(log.String(), why) {
-		t.Errorf("its log:\n%s", log)
-	}
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c, leader, taken, _ := threeNodes(t, nil)
+		log := c.keepLog()
+		why := "has a member " + taken.id + " already"
+		c.mustStart(taken.id+"+new", "", 0, leader.GossipAddr()).awaitReason(t, why)
+		if !strings.Contains(log.String(), why) {
+			t.Errorf("its log:\n%s", log)
+		}
+	})
 }
 
 // TestFirstNodeSaysThatItNeedsJoinNow: a node was started without --join, and others joined it.
 // Then it lost its disk, and its unit file started it again. It founded a second cluster, in which
 // clients did not find their keys. Before this was fixed, only the documentation warned of that.
 func TestFirstNodeSaysThatItNeedsJoinNow(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestFirstNodeSaysThatItNeedsJoinNow) {
-		return
-	}
-	c := newTestCluster(t, nil)
-	log := c.keepLog()
-	n1 := c.mustStart("n1", "", 1)
-	c.awaitReady(n1)
-	const advice = "start this node with --join and without --bootstrap-expect"
-	if strings.Contains(log.String(), advice) {
-		t.Error("a node says so while it is alone")
-	}
-	c.mustStart("n2", "", 0, n1.GossipAddr())
-	clustertest.While(t, "the first node does not say so", func() bool { return !strings.Contains(log.String(), advice) })
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c := newTestCluster(t, nil)
+		log := c.keepLog()
+		n1 := c.mustStart("n1", "", 1)
+		c.awaitReady(n1)
+		const advice = "start this node with --join and without --bootstrap-expect"
+		if strings.Contains(log.String(), advice) {
+			t.Error("a node says so while it is alone")
+		}
+		c.mustStart("n2", "", 0, n1.GossipAddr())
+		clustertest.While(t, "the first node does not say so", func() bool { return !strings.Contains(log.String(), advice) })
+	})
 }
 
 // TestAddedNodesDoNotStandInForMissingSeeds: --join names the three nodes of a cluster. Two are
@@ -646,49 +646,49 @@ func TestAddedNodesDoNotStandInForMissingSeeds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
-	if clustertest.RanInVirtualTime(t, TestAddedNodesDoNotStandInForMissingSeeds) {
-		return
-	}
-	c := newTestCluster(t, nil)
-	log := c.keepLog()
-	seeds := []string{"127.0.0.1:1", "127.0.0.1:2"}
-	n1 := c.mustStart("n1", "", 3, seeds...)
-	seeds = append(seeds, strings.Replace(n1.GossipAddr(), ":", ":0", 1)) // like a host name, it is not what gossip says
-	c.mustStart("n4", "", 3, seeds...)
-	c.mustStart("n5", "", 3, seeds...)
-	clustertest.While(t, "they do not say for whom they wait", func() bool {
-		if n1.ClusterID() != "" {
-			t.Fatal("they have founded a second cluster")
-		}
-		return strings.Count(log.String(), "may be in a cluster: [127.0.0.1:1 127.0.0.1:2]") < 3
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c := newTestCluster(t, nil)
+		log := c.keepLog()
+		seeds := []string{"127.0.0.1:1", "127.0.0.1:2"}
+		n1 := c.mustStart("n1", "", 3, seeds...)
+		seeds = append(seeds, strings.Replace(n1.GossipAddr(), ":", ":0", 1)) // like a host name, it is not what gossip says
+		c.mustStart("n4", "", 3, seeds...)
+		c.mustStart("n5", "", 3, seeds...)
+		clustertest.While(t, "they do not say for whom they wait", func() bool {
+			if n1.ClusterID() != "" {
+				t.Fatal("they have founded a second cluster")
+			}
+			return strings.Count(log.String(), "may be in a cluster: [127.0.0.1:1 127.0.0.1:2]") < 3
+		})
 	})
 }
 
 // TestNodesThatMetAClusterFoundNoSecondOne: one node of three has lost its disk, and one is down.
 // The empty node and two added ones meet the third node, which is then stopped too.
 func TestNodesThatMetAClusterFoundNoSecondOne(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestNodesThatMetAClusterFoundNoSecondOne) {
-		return
-	}
-	c, lost, down, last := threeNodes(t, nil)
-	seeds := []string{down.GossipAddr(), strings.Replace(last.GossipAddr(), ":", ":0", 1)} // like a host name, it is not what gossip says
-	c.kill(down)
-	c.kill(lost)
-	var fresh []*testNode
-	for _, id := range []string{lost.id + "+new", "n4", "n5"} {
-		n := c.mustStart(id, "", 3, seeds...)
-		fresh, seeds = append(fresh, n), append(seeds[:2:2], n.GossipAddr())
-	}
-	clustertest.While(t, "they have not met yet", func() bool {
-		return slices.ContainsFunc(fresh, func(n *testNode) bool { return len(n.addrs.Alive()) < 3 || !n.gossip.Tried() })
-	})
-	c.kill(last)
-	time.Sleep(2 * foundingPause)
-	for _, n := range fresh {
-		if id := n.identity.Get(); id.ClusterID != "" || id.Prepared != nil {
-			t.Errorf("%s founds a second cluster", n.id)
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c, lost, down, last := threeNodes(t, nil)
+		seeds := []string{down.GossipAddr(), strings.Replace(last.GossipAddr(), ":", ":0", 1)} // like a host name, it is not what gossip says
+		c.kill(down)
+		c.kill(lost)
+		var fresh []*testNode
+		for _, id := range []string{lost.id + "+new", "n4", "n5"} {
+			n := c.mustStart(id, "", 3, seeds...)
+			fresh, seeds = append(fresh, n), append(seeds[:2:2], n.GossipAddr())
 		}
-	}
+		clustertest.While(t, "they have not met yet", func() bool {
+			return slices.ContainsFunc(fresh, func(n *testNode) bool { return len(n.addrs.Alive()) < 3 || !n.gossip.Tried() })
+		})
+		c.kill(last)
+		time.Sleep(2 * foundingPause)
+		for _, n := range fresh {
+			if id := n.identity.Get(); id.ClusterID != "" || id.Prepared != nil {
+				t.Errorf("%s founds a second cluster", n.id)
+			}
+		}
+	})
 }
 
 // TestNodeThatMissesItsSeedsAgreesToNoFounding: x has lost its disk, and misses the other two
@@ -709,22 +709,22 @@ func TestNodeWithoutClusterSaysForWhomItWaits(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
-	if clustertest.RanInVirtualTime(t, TestNodeWithoutClusterSaysForWhomItWaits) {
-		return
-	}
-	c := newTestCluster(t, nil)
-	log := c.keepLog()
-	n1 := c.mustStart("n1", "", 3)
-	c.mustStart("n2", "", 3, n1.GossipAddr())
-	n1.addrs.See(gossip.Member{ID: "n3"}, false) // it was there a moment ago
-	clustertest.While(t, "they do not say for whom they wait", func() bool {
-		return strings.Count(log.String(), "3 nodes with the same --bootstrap-expect, seen 2") != 2
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c := newTestCluster(t, nil)
+		log := c.keepLog()
+		n1 := c.mustStart("n1", "", 3)
+		c.mustStart("n2", "", 3, n1.GossipAddr())
+		n1.addrs.See(gossip.Member{ID: "n3"}, false) // it was there a moment ago
+		clustertest.While(t, "they do not say for whom they wait", func() bool {
+			return strings.Count(log.String(), "3 nodes with the same --bootstrap-expect, seen 2") != 2
+		})
+		time.Sleep(time.Second) // enough for several turns of the membership loop
+		if n := strings.Count(log.String(), "waiting_for"); n != 2 {
+			t.Errorf("two nodes said it %d times", n)
+		}
+		if n1.addrs.Get("n3").ID == "" {
+			t.Error("it has forgotten a node that it waits for")
+		}
 	})
-	time.Sleep(time.Second) // enough for several turns of the membership loop
-	if n := strings.Count(log.String(), "waiting_for"); n != 2 {
-		t.Errorf("two nodes said it %d times", n)
-	}
-	if n1.addrs.Get("n3").ID == "" {
-		t.Error("it has forgotten a node that it waits for")
-	}
 }

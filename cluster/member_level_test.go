@@ -95,115 +95,115 @@ func (c *testCluster) awaitWaiting(reason string) {
 }
 
 func TestNewClusterHasTheHighestLevel(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestNewClusterHasTheHighestLevel) {
-		return
-	}
-	c, _, follower, _ := threeNodes(t, holding("").install)
-	must(t, follower.NeedLevel(t.Context(), keyspace.KnownLevel))
-	c.awaitLevel()
-	if status := follower.ClusterStatus(t.Context()); status.Level != keyspace.KnownLevel || status.LevelWaits != "" || status.Nodes[0].Keys != 0 {
-		t.Errorf("status: %+v", status)
-	}
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c, _, follower, _ := threeNodes(t, holding("").install)
+		must(t, follower.NeedLevel(t.Context(), keyspace.KnownLevel))
+		c.awaitLevel()
+		if status := follower.ClusterStatus(t.Context()); status.Level != keyspace.KnownLevel || status.LevelWaits != "" || status.Nodes[0].Keys != 0 {
+			t.Errorf("status: %+v", status)
+		}
+	})
 }
 
 // TestLevelWaitsForEveryMember: whether it leads, follows or has no vote, one member holds the
 // level back. Meanwhile no directory is closed to older versions.
 func TestLevelWaitsForEveryMember(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestLevelWaitsForEveryMember) {
-		return
-	}
-	l := holding("n3")
-	c, _, _, _ := threeNodes(t, l.install)
-	for _, leader := range []string{"n1", "n3"} {
-		clustertest.Until(t, time.Minute, func() error {
-			_, err := c.leader().Administer(t.Context(), AdminRequest{Op: AdminTransfer, Node: leader})
-			return err
-		})
-		c.awaitWaiting("n3 supports only level 0")
-	}
-	l.held.Store("n4")
-	standby := c.mustStart("n4", "", 0, c.node("n1").GossipAddr())
-	c.awaitReady(standby)
-	n3 := c.node("n3")
-	c.kill(n3)
-	c.restart(n3)
-	c.awaitWaiting("n4 supports only level 0")
-	c.kill(standby)
-	c.awaitWaiting("n4 does not answer")
-	for _, n := range c.running() {
-		if format := n.identity.Get().Format; format != 0 {
-			t.Errorf("%s has promised level %d too early", n.id, format)
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		l := holding("n3")
+		c, _, _, _ := threeNodes(t, l.install)
+		for _, leader := range []string{"n1", "n3"} {
+			clustertest.Until(t, time.Minute, func() error {
+				_, err := c.leader().Administer(t.Context(), AdminRequest{Op: AdminTransfer, Node: leader})
+				return err
+			})
+			c.awaitWaiting("n3 supports only level 0")
 		}
-	}
-	l.held.Store("")
-	c.restart(standby)
-	c.finalize()
+		l.held.Store("n4")
+		standby := c.mustStart("n4", "", 0, c.node("n1").GossipAddr())
+		c.awaitReady(standby)
+		n3 := c.node("n3")
+		c.kill(n3)
+		c.restart(n3)
+		c.awaitWaiting("n4 supports only level 0")
+		c.kill(standby)
+		c.awaitWaiting("n4 does not answer")
+		for _, n := range c.running() {
+			if format := n.identity.Get().Format; format != 0 {
+				t.Errorf("%s has promised level %d too early", n.id, format)
+			}
+		}
+		l.held.Store("")
+		c.restart(standby)
+		c.finalize()
+	})
 }
 
 func TestNodeBelowTheLevelCannotJoin(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestNodeBelowTheLevelCannotJoin) {
-		return
-	}
-	c, leader, _, _ := threeNodes(t, holding("n4").install)
-	c.awaitLevel()
-	old := c.mustStart("n4", "", 0, leader.GossipAddr())
-	old.awaitReason(t, "has agreed to feature level 6, and this node supports only level 0")
-	if id := old.identity.Get(); id.ClusterID != "" || len(leader.group.instance().servers()) != 3 {
-		t.Errorf("the node has joined: %+v", id)
-	}
-	c.kill(old)
-	c.awaitReady(c.mustStart("n5", "", 0, leader.GossipAddr()))
-	c.awaitLevel()
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c, leader, _, _ := threeNodes(t, holding("n4").install)
+		c.awaitLevel()
+		old := c.mustStart("n4", "", 0, leader.GossipAddr())
+		old.awaitReason(t, "has agreed to feature level 6, and this node supports only level 0")
+		if id := old.identity.Get(); id.ClusterID != "" || len(leader.group.instance().servers()) != 3 {
+			t.Errorf("the node has joined: %+v", id)
+		}
+		c.kill(old)
+		c.awaitReady(c.mustStart("n5", "", 0, leader.GossipAddr()))
+		c.awaitLevel()
+	})
 }
 
 func TestLevelNeverFalls(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestLevelNeverFalls) {
-		return
-	}
-	l := holding("")
-	c, _, follower, _ := threeNodes(t, l.install)
-	c.awaitLevel()
-	l.held.Store(follower.id)
-	c.kill(follower)
-	c.awaitReady(c.restart(follower))
-	c.awaitLevel()
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		l := holding("")
+		c, _, follower, _ := threeNodes(t, l.install)
+		c.awaitLevel()
+		l.held.Store(follower.id)
+		c.kill(follower)
+		c.awaitReady(c.restart(follower))
+		c.awaitLevel()
+	})
 }
 
 func TestLevelWaitsForAStray(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestLevelWaitsForAStray) {
-		return
-	}
-	l := holding("n3")
-	c, _, _, _ := threeNodes(t, l.install)
-	const stray = keyspace.Prefix + "level"
-	c.write(stray, "1")
-	l.release(c)
-	c.awaitWaiting(`the key "\x00raftcask:level" begins with the reserved prefix`)
-	if keys := c.leader().Status(t.Context()).Keys; keys != 1 {
-		t.Errorf("%d keys, want the stray", keys)
-	}
-	clustertest.Until(t, time.Minute, func() error {
-		return errors.Join(c.leader().group.Propose(t.Context(), 1, 0, func(tx *Tx, _ int) { _ = tx.Delete([]byte(stray)) })...)
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		l := holding("n3")
+		c, _, _, _ := threeNodes(t, l.install)
+		const stray = keyspace.Prefix + "level"
+		c.write(stray, "1")
+		l.release(c)
+		c.awaitWaiting(`the key "\x00raftcask:level" begins with the reserved prefix`)
+		if keys := c.leader().Status(t.Context()).Keys; keys != 1 {
+			t.Errorf("%d keys, want the stray", keys)
+		}
+		clustertest.Until(t, time.Minute, func() error {
+			return errors.Join(c.leader().group.Propose(t.Context(), 1, 0, func(tx *Tx, _ int) { _ = tx.Delete([]byte(stray)) })...)
+		})
+		c.finalize()
 	})
-	c.finalize()
 }
 
 // TestStrayThatArrivesWithThePromisesIsNotHidden: the leader has already looked for strays.
 func TestStrayThatArrivesWithThePromisesIsNotHidden(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestStrayThatArrivesWithThePromisesIsNotHidden) {
-		return
-	}
-	l := holding("n3")
-	c, _, _, _ := threeNodes(t, l.install)
-	l.answers.Store(new(func(op string, _ answerFields) {
-		for _, n := range c.running() {
-			if op == opPromise && n.group.IsLeader() {
-				_ = tryPut(n, keyspace.Prefix+"late", "mine") // if this fails, the test does
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		l := holding("n3")
+		c, _, _, _ := threeNodes(t, l.install)
+		l.answers.Store(new(func(op string, _ answerFields) {
+			for _, n := range c.running() {
+				if op == opPromise && n.group.IsLeader() {
+					_ = tryPut(n, keyspace.Prefix+"late", "mine") // if this fails, the test does
+				}
 			}
-		}
-	}))
-	l.release(c)
-	c.awaitWaiting(`\x00raftcask:late`)
+		}))
+		l.release(c)
+		c.awaitWaiting(`\x00raftcask:late`)
+	})
 }
 
 // TestCrashAtEachStepOfRaisingTheLevel stops all nodes without a handover. Whatever promises they
@@ -259,23 +259,23 @@ func TestCrashAtEachStepOfRaisingTheLevel(t *testing.T) {
 }
 
 func TestRestoredDirectoryHasTheLevelOfItsBackup(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestRestoredDirectoryHasTheLevelOfItsBackup) {
-		return
-	}
-	c, n := oneNode(t, holding("").install)
-	c.awaitLevel()
-	backup := filepath.Join(t.TempDir(), "backup")
-	_, err := n.group.store.Backup(t.Context(), backup)
-	must(t, err)
-	c.kill(n)
-	_, err = datadir.Restore(t.Context(), backup, filepath.Join(c.dir, "r1"), "r1")
-	must(t, err)
-	identity, err := datadir.OpenIdentity(vfs.OS(), filepath.Join(c.dir, "r1"), "r1")
-	must(t, err)
-	if format := identity.Get().Format; format != keyspace.KnownLevel {
-		t.Errorf("the directory has format %d, so an older version would start there", format)
-	}
-	if err := identity.Promise(keyspace.KnownLevel + 1); !errors.Is(err, datadir.ErrRefused) {
-		t.Errorf("data of a later level: %v", err)
-	}
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c, n := oneNode(t, holding("").install)
+		c.awaitLevel()
+		backup := filepath.Join(t.TempDir(), "backup")
+		_, err := n.group.store.Backup(t.Context(), backup)
+		must(t, err)
+		c.kill(n)
+		_, err = datadir.Restore(t.Context(), backup, filepath.Join(c.dir, "r1"), "r1")
+		must(t, err)
+		identity, err := datadir.OpenIdentity(vfs.OS(), filepath.Join(c.dir, "r1"), "r1")
+		must(t, err)
+		if format := identity.Get().Format; format != keyspace.KnownLevel {
+			t.Errorf("the directory has format %d, so an older version would start there", format)
+		}
+		if err := identity.Promise(keyspace.KnownLevel + 1); !errors.Is(err, datadir.ErrRefused) {
+			t.Errorf("data of a later level: %v", err)
+		}
+	})
 }

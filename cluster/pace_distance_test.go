@@ -54,37 +54,37 @@ func medianTrips(t *testing.T, n int, request func(i int) error) float64 {
 }
 
 func TestFarNodesNeedOneRoundTripForARequest(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestFarNodesNeedOneRoundTripForARequest) {
-		return
-	}
-	c, leader, follower, _ := farNodes(t)
-	check := func(what string, request func(i int) error) {
-		if trips := medianTrips(t, 100, request); trips > 1.12 {
-			t.Errorf("%s takes %.2f round trips", what, trips)
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c, leader, follower, _ := farNodes(t)
+		check := func(what string, request func(i int) error) {
+			if trips := medianTrips(t, 100, request); trips > 1.12 {
+				t.Errorf("%s takes %.2f round trips", what, trips)
+			}
 		}
-	}
-	check("a write", func(i int) error { return tryPut(leader, fmt.Sprint(i), "v") })
-	check("a read at the leader", func(int) error { return leader.group.ConfirmLeader(t.Context()) })
-	c.awaitValue(follower, "99", "v")
-	read := func(int) error { _, err := follower.ReadHere(t.Context()); return err }
-	clustertest.Until(t, time.Minute, func() error { return read(0) })
-	check("a read at a follower", read)
+		check("a write", func(i int) error { return tryPut(leader, fmt.Sprint(i), "v") })
+		check("a read at the leader", func(int) error { return leader.group.ConfirmLeader(t.Context()) })
+		c.awaitValue(follower, "99", "v")
+		read := func(int) error { _, err := follower.ReadHere(t.Context()); return err }
+		clustertest.Until(t, time.Minute, func() error { return read(0) })
+		check("a read at a follower", read)
+	})
 }
 
 func TestFarFollowerCatchesUpMuchFasterThanItFellBehind(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestFarFollowerCatchesUpMuchFasterThanItFellBehind) {
-		return
-	}
-	c, leader, follower, _ := farNodes(t)
-	c.isolate(follower, true)
-	medianTrips(t, 1500, func(i int) error { return tryPut(leader, fmt.Sprint(i), "v") })
-	c.isolate(follower, false)
-	before := follower.group.AppliedIndex()
-	clustertest.While(t, "the follower gets nothing", func() bool { return follower.group.AppliedIndex() == before })
-	began := time.Now()
-	if c.awaitValue(follower, "1499", "v"); time.Since(began) > 15*testTrip {
-		t.Errorf("the follower needs %s for the entries of 3 s", time.Since(began))
-	}
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c, leader, follower, _ := farNodes(t)
+		c.isolate(follower, true)
+		medianTrips(t, 1500, func(i int) error { return tryPut(leader, fmt.Sprint(i), "v") })
+		c.isolate(follower, false)
+		before := follower.group.AppliedIndex()
+		clustertest.While(t, "the follower gets nothing", func() bool { return follower.group.AppliedIndex() == before })
+		began := time.Now()
+		if c.awaitValue(follower, "1499", "v"); time.Since(began) > 15*testTrip {
+			t.Errorf("the follower needs %s for the entries of 3 s", time.Since(began))
+		}
+	})
 }
 
 func TestRequestsOverlapOnlyWhereTheRoundTripDominates(t *testing.T) {
@@ -99,12 +99,12 @@ func TestRequestsOverlapOnlyWhereTheRoundTripDominates(t *testing.T) {
 }
 
 func TestNearNodesWaitForEachAnswer(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestNearNodesWaitForEachAnswer) {
-		return
-	}
-	_, leader, follower, _ := threeNodes(t, func(cfg *Config) { cfg.MaxLevel = keyspace.KnownLevel })
-	time.Sleep(5 * time.Second)
-	if _, known := leader.RoundTrip(follower.ID()); !known || leader.group.Gap() != 0 || (replicas{leader.group}).Far(follower.ID()) {
-		t.Errorf("the round trip is known: %v; the gap is %s", known, leader.group.Gap())
-	}
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		_, leader, follower, _ := threeNodes(t, func(cfg *Config) { cfg.MaxLevel = keyspace.KnownLevel })
+		time.Sleep(5 * time.Second)
+		if _, known := leader.RoundTrip(follower.ID()); !known || leader.group.Gap() != 0 || (replicas{leader.group}).Far(follower.ID()) {
+			t.Errorf("the round trip is known: %v; the gap is %s", known, leader.group.Gap())
+		}
+	})
 }

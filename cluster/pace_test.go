@@ -58,59 +58,59 @@ func (d *faultyDisks) slowDown(sync time.Duration, nodes ...*testNode) {
 }
 
 func TestLeaderStaysBesideOlderNodesThatAreAsSlow(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestLeaderStaysBesideOlderNodesThatAreAsSlow) {
-		return
-	}
-	var disks faultyDisks
-	var change atomic.Pointer[func(string, answerFields)]
-	change.Store(new(func(_ string, a answerFields) { delete(a, "syncs"); delete(a, "slow_syncs") }))
-	c, leader, _, _ := threeNodes(t, func(cfg *Config) { disks.install(cfg); cfg.Peers = answers{cfg.Peers, &change} })
-	disks.slowDown(100*time.Millisecond, c.running()...)
-	for began := time.Now(); time.Since(began) < 6*time.Second; {
-		if err := tryPut(leader, "k", "v"); err != nil {
-			t.Fatalf("the leader has handed over after %s: %v", time.Since(began), err)
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		var disks faultyDisks
+		var change atomic.Pointer[func(string, answerFields)]
+		change.Store(new(func(_ string, a answerFields) { delete(a, "syncs"); delete(a, "slow_syncs") }))
+		c, leader, _, _ := threeNodes(t, func(cfg *Config) { disks.install(cfg); cfg.Peers = answers{cfg.Peers, &change} })
+		disks.slowDown(100*time.Millisecond, c.running()...)
+		for began := time.Now(); time.Since(began) < 6*time.Second; {
+			if err := tryPut(leader, "k", "v"); err != nil {
+				t.Fatalf("the leader has handed over after %s: %v", time.Since(began), err)
+			}
 		}
-	}
+	})
 }
 
 func TestWritesWaitForASlowVoterWhileTheFastOneIsQuarantined(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestWritesWaitForASlowVoterWhileTheFastOneIsQuarantined) {
-		return
-	}
-	var disks faultyDisks
-	_, leader, slow, fast := threeNodes(t, func(cfg *Config) { disks.install(cfg); cfg.Timing.Write = 500 * time.Millisecond })
-	fast.group.quarantine.cause.Store(&quarantineCause{fault: datadir.LastCopy, since: time.Now()})
-	disks.slowDown(time.Second, slow)
-	_ = tryPut(leader, "k", "1") // nobody has measured a slow sync yet
-	time.Sleep(heardLately)
-	if err := tryPut(leader, "k", "2"); err != nil {
-		t.Errorf("with a slack of %s, the write fails: %v", leader.group.Slack(), err)
-	}
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		var disks faultyDisks
+		_, leader, slow, fast := threeNodes(t, func(cfg *Config) { disks.install(cfg); cfg.Timing.Write = 500 * time.Millisecond })
+		fast.group.quarantine.cause.Store(&quarantineCause{fault: datadir.LastCopy, since: time.Now()})
+		disks.slowDown(time.Second, slow)
+		_ = tryPut(leader, "k", "1") // nobody has measured a slow sync yet
+		time.Sleep(heardLately)
+		if err := tryPut(leader, "k", "2"); err != nil {
+			t.Errorf("with a slack of %s, the write fails: %v", leader.group.Slack(), err)
+		}
+	})
 }
 
 // The write hangs, so raft does not even learn of the next leader.
 func TestWatcherLeavesALeaderWhoseDiskHangs(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestWatcherLeavesALeaderWhoseDiskHangs) {
-		return
-	}
-	var disks faultyDisks
-	c, old, _, _ := threeNodes(t, func(cfg *Config) {
-		disks.install(cfg)
-		cfg.Timing.StallLeader, cfg.Timing.StallLimit = time.Second, time.Hour
-	})
-	ctx, cancel := context.WithTimeout(t.Context(), 4*feed.MaxAge)
-	defer cancel()
-	disks.set(old.id, func(op simdisk.Op) *simdisk.Fault {
-		if op.Kind == simdisk.OpWrite {
-			<-ctx.Done()
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		var disks faultyDisks
+		c, old, _, _ := threeNodes(t, func(cfg *Config) {
+			disks.install(cfg)
+			cfg.Timing.StallLeader, cfg.Timing.StallLimit = time.Second, time.Hour
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), 4*feed.MaxAge)
+		defer cancel()
+		disks.set(old.id, func(op simdisk.Op) *simdisk.Fault {
+			if op.Kind == simdisk.OpWrite {
+				<-ctx.Done()
+			}
+			return nil
+		})
+		putAndWait(old, "k")
+		c.writeWithout(old, "other", "v")
+		if _, err := old.group.Feed().Next(ctx, old.group.AppliedIndex()); !errors.Is(err, feed.ErrCutOff) {
+			t.Errorf("the watcher still waits: %v", err)
 		}
-		return nil
 	})
-	putAndWait(old, "k")
-	c.writeWithout(old, "other", "v")
-	if _, err := old.group.Feed().Next(ctx, old.group.AppliedIndex()); !errors.Is(err, feed.ErrCutOff) {
-		t.Errorf("the watcher still waits: %v", err)
-	}
 }
 
 func TestRenewalThatWaitedForASlowLeaderOutlastsTheDialsOfADistantOne(t *testing.T) {

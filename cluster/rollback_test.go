@@ -41,55 +41,55 @@ func (p withoutMarks) Call(ctx context.Context, addr string, ch Channel, req []b
 
 // A virtual machine is set back to the snapshot from before its upgrade, with the old program.
 func TestMachineThatWasSetBackToAnEarlierReleaseLosesNoWrite(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestMachineThatWasSetBackToAnEarlierReleaseLosesNoWrite) {
-		return
-	}
-	l := holding("n1")
-	c := newTestCluster(t, func(cfg *Config) {
-		l.install(cfg)
-		cfg.Peers = withoutMarks{cfg.Peers, l, cfg.NodeID}
-	})
-	nodes := c.three()
-	c.spread("first")
-	goBack := c.keepCopies(nodes[0])
-	l.held.Store("")
-	nodes = c.startAgain(nodes...)
-	restored, away := nodes[0], nodes[2]
-	c.finalize()
-	mark := restored.group.mark()
-	clustertest.While(t, "n3 has saved no mark of n1", func() bool {
-		away.ClusterStatus(t.Context())
-		saved, err := datadir.ReadMarks(away.cfg.Host.Disk(), away.cfg.Dir)
-		return err != nil || saved.Of[restored.ID()].Compare(mark) < 0
-	})
-	c.kill(away)
-	c.write("order", "paid")
-	c.stopAll()
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		l := holding("n1")
+		c := newTestCluster(t, func(cfg *Config) {
+			l.install(cfg)
+			cfg.Peers = withoutMarks{cfg.Peers, l, cfg.NodeID}
+		})
+		nodes := c.three()
+		c.spread("first")
+		goBack := c.keepCopies(nodes[0])
+		l.held.Store("")
+		nodes = c.startAgain(nodes...)
+		restored, away := nodes[0], nodes[2]
+		c.finalize()
+		mark := restored.group.mark()
+		clustertest.While(t, "n3 has saved no mark of n1", func() bool {
+			away.ClusterStatus(t.Context())
+			saved, err := datadir.ReadMarks(away.cfg.Host.Disk(), away.cfg.Dir)
+			return err != nil || saved.Of[restored.ID()].Compare(mark) < 0
+		})
+		c.kill(away)
+		c.write("order", "paid")
+		c.stopAll()
 
-	goBack()
-	l.held.Store("n1")
-	away = c.mustStart(away.id, away.peerAddr, 3)
-	restored = c.mustStart(restored.id, restored.peerAddr, 3)
-	if err := away.Meet(t.Context(), restored.ID()); err == nil || !strings.Contains(err.Error(), "set back") {
-		t.Errorf("a connection to it would be used: %v", err)
-	}
-	if st := away.ClusterStatus(t.Context()).Nodes[0]; !strings.Contains(st.Problem, "a version as new") {
-		t.Errorf("the status of %s says %q", st.ID, st.Problem)
-	}
+		goBack()
+		l.held.Store("n1")
+		away = c.mustStart(away.id, away.peerAddr, 3)
+		restored = c.mustStart(restored.id, restored.peerAddr, 3)
+		if err := away.Meet(t.Context(), restored.ID()); err == nil || !strings.Contains(err.Error(), "set back") {
+			t.Errorf("a connection to it would be used: %v", err)
+		}
+		if st := away.ClusterStatus(t.Context()).Nodes[0]; !strings.Contains(st.Problem, "a version as new") {
+			t.Errorf("the status of %s says %q", st.ID, st.Problem)
+		}
 
-	// Its own connections begin without Meet, and the node that remembers may have the shorter log.
-	ahead := datadir.Mark{Term: 900, Index: mark.Index + 10}
-	away.watermarks.hear("n2", &datadir.Marks{ClusterID: away.ClusterID(), Of: map[string]datadir.Mark{restored.ID(): ahead}})
-	ask := func(candidate string, term uint64) bool {
-		req := raft.RequestVoteRequest{RPCHeader: headerOf(candidate), Term: term, LastLogIndex: ahead.Index - 1, LastLogTerm: ahead.Term, LeadershipTransfer: true}
-		var vote raft.RequestVoteResponse
-		must(t, rawTransport(t).RequestVote("r", away.raftAddr(), &req, &vote))
-		return vote.Granted
-	}
-	if ask(restored.ID(), 1000) {
-		t.Error("it gets a vote")
-	}
-	if !ask(nodes[1].ID(), 2000) {
-		t.Error("another candidate with that log gets no vote")
-	}
+		// Its own connections begin without Meet, and the node that remembers may have the shorter log.
+		ahead := datadir.Mark{Term: 900, Index: mark.Index + 10}
+		away.watermarks.hear("n2", &datadir.Marks{ClusterID: away.ClusterID(), Of: map[string]datadir.Mark{restored.ID(): ahead}})
+		ask := func(candidate string, term uint64) bool {
+			req := raft.RequestVoteRequest{RPCHeader: headerOf(candidate), Term: term, LastLogIndex: ahead.Index - 1, LastLogTerm: ahead.Term, LeadershipTransfer: true}
+			var vote raft.RequestVoteResponse
+			must(t, rawTransport(t).RequestVote("r", away.raftAddr(), &req, &vote))
+			return vote.Granted
+		}
+		if ask(restored.ID(), 1000) {
+			t.Error("it gets a vote")
+		}
+		if !ask(nodes[1].ID(), 2000) {
+			t.Error("another candidate with that log gets no vote")
+		}
+	})
 }

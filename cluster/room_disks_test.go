@@ -150,76 +150,76 @@ func TestDeletesMakeRoomOnFullDisks(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
-	if clustertest.RanInVirtualTime(t, TestDeletesMakeRoomOnFullDisks) {
-		return
-	}
-	c := newSmallDisks(t, true)
-	propose := func(eval func(tx *Tx)) error {
-		return errors.Join(c.leader().group.Propose(t.Context(), 1, 10, func(tx *Tx, _ int) { eval(tx) })...)
-	}
-	if err := propose(func(tx *Tx) { _ = tx.Put([]byte("expired"), []byte("1"), tx.Now()+1) }); err != nil {
-		t.Fatal(err)
-	}
-	c.fill("n1", "n2", "n3")
-	err := propose(func(tx *Tx) {
-		if _, there := tx.Lookup([]byte("expired")); there {
-			t.Error("the key has not expired")
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c := newSmallDisks(t, true)
+		propose := func(eval func(tx *Tx)) error {
+			return errors.Join(c.leader().group.Propose(t.Context(), 1, 10, func(tx *Tx, _ int) { eval(tx) })...)
 		}
+		if err := propose(func(tx *Tx) { _ = tx.Put([]byte("expired"), []byte("1"), tx.Now()+1) }); err != nil {
+			t.Fatal(err)
+		}
+		c.fill("n1", "n2", "n3")
+		err := propose(func(tx *Tx) {
+			if _, there := tx.Lookup([]byte("expired")); there {
+				t.Error("the key has not expired")
+			}
+		})
+		if err != nil {
+			t.Errorf("read an expired key: %v", err)
+		}
+		for key := range c.acked {
+			if err := propose(func(tx *Tx) { _ = tx.Delete([]byte(key)) }); err != nil {
+				t.Fatalf("delete %s: %v", key, err)
+			}
+			c.acked[key] = ""
+		}
+		clustertest.Until(t, time.Minute, func() error { return tryPut(c.leader(), "after", largeValue) })
+		c.acked["after"] = largeValue
+		c.mustRead(c.leader())
 	})
-	if err != nil {
-		t.Errorf("read an expired key: %v", err)
-	}
-	for key := range c.acked {
-		if err := propose(func(tx *Tx) { _ = tx.Delete([]byte(key)) }); err != nil {
-			t.Fatalf("delete %s: %v", key, err)
-		}
-		c.acked[key] = ""
-	}
-	clustertest.Until(t, time.Minute, func() error { return tryPut(c.leader(), "after", largeValue) })
-	c.acked["after"] = largeValue
-	c.mustRead(c.leader())
 }
 
 // TestWriteIsRefusedIfTheOnlyFollowerLeftIsFull: otherwise the write would stay in flight, and
 // reads would wait for it.
 func TestWriteIsRefusedIfTheOnlyFollowerLeftIsFull(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestWriteIsRefusedIfTheOnlyFollowerLeftIsFull) {
-		return
-	}
-	c := newSmallDisks(t, false)
-	leader := c.leader()
-	others := c.others(leader)
-	c.kill(others[0])
-	c.fill(others[1].id)
-	for range 100 {
-		if err := tryPut(c.leader(), "refused", largeValue); !errors.Is(err, bitcask.ErrNoSpace) {
-			t.Fatalf("a write that no majority has room for: %v", err)
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c := newSmallDisks(t, false)
+		leader := c.leader()
+		others := c.others(leader)
+		c.kill(others[0])
+		c.fill(others[1].id)
+		for range 100 {
+			if err := tryPut(c.leader(), "refused", largeValue); !errors.Is(err, bitcask.ErrNoSpace) {
+				t.Fatalf("a write that no majority has room for: %v", err)
+			}
+			c.mustRead(c.leader())
 		}
-		c.mustRead(c.leader())
-	}
-	// A slow follower beside it would get no time.
-	clustertest.Until(t, time.Minute, func() error {
-		if _, counts := leader.group.speeds().of[others[1].group.nodeID]; counts {
-			return errors.New("the full follower counts as a fast one")
-		}
-		return nil
+		// A slow follower beside it would get no time.
+		clustertest.Until(t, time.Minute, func() error {
+			if _, counts := leader.group.speeds().of[others[1].group.nodeID]; counts {
+				return errors.New("the full follower counts as a fast one")
+			}
+			return nil
+		})
 	})
 }
 
 // TestFullLeaderGivesWay: the followers have room, so one of them takes over.
 func TestFullLeaderGivesWay(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestFullLeaderGivesWay) {
-		return
-	}
-	c := newSmallDisks(t, true)
-	full := c.leader()
-	c.fill(full.id)
-	for i := range 100 {
-		c.write(fmt.Sprint("after", i), largeValue)
-	}
-	if c.leader() == full {
-		t.Error("the node with the full disk leads")
-	}
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c := newSmallDisks(t, true)
+		full := c.leader()
+		c.fill(full.id)
+		for i := range 100 {
+			c.write(fmt.Sprint("after", i), largeValue)
+		}
+		if c.leader() == full {
+			t.Error("the node with the full disk leads")
+		}
+	})
 }
 
 // TestFullLeaderChoosesANodeWithRoom: otherwise two full nodes of five may pass the leadership back
@@ -228,52 +228,52 @@ func TestFullLeaderChoosesANodeWithRoom(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
-	if clustertest.RanInVirtualTime(t, TestFullLeaderChoosesANodeWithRoom) {
-		return
-	}
-	c := newSmallDisks(t, false)
-	for _, id := range []string{"n4", "n5"} {
-		c.mustStart(id, "", 0, c.leader().GossipAddr())
-	}
-	clustertest.Until(t, time.Minute, func() error {
-		if others, _ := c.leader().group.instance().voters(); len(others) != 4 {
-			return fmt.Errorf("%d others vote", len(others))
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c := newSmallDisks(t, false)
+		for _, id := range []string{"n4", "n5"} {
+			c.mustStart(id, "", 0, c.leader().GossipAddr())
 		}
-		return nil
-	})
-	leader := c.leader()
-	full := c.others(leader)[3] // usually the first to answer
-	c.fill(leader.id, full.id)
-	before := full.group.Counters().Elected.Load()
-	for range 5 {
 		clustertest.Until(t, time.Minute, func() error {
-			if c.leader() == leader {
-				return errors.New("the node with the full disk leads")
+			if others, _ := c.leader().group.instance().voters(); len(others) != 4 {
+				return fmt.Errorf("%d others vote", len(others))
 			}
 			return nil
 		})
-		if err := c.leader().group.Transfer(t.Context(), leader.ID()); err != nil {
-			t.Fatal(err)
+		leader := c.leader()
+		full := c.others(leader)[3] // usually the first to answer
+		c.fill(leader.id, full.id)
+		before := full.group.Counters().Elected.Load()
+		for range 5 {
+			clustertest.Until(t, time.Minute, func() error {
+				if c.leader() == leader {
+					return errors.New("the node with the full disk leads")
+				}
+				return nil
+			})
+			if err := c.leader().group.Transfer(t.Context(), leader.ID()); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	if n := full.group.Counters().Elected.Load() - before; n > 0 {
-		t.Errorf("another node with a full disk was elected %d times", n)
-	}
+		if n := full.group.Counters().Elected.Load() - before; n > 0 {
+			t.Errorf("another node with a full disk was elected %d times", n)
+		}
+	})
 }
 
 // TestWritesResumeWithoutTheFullNode: the leader has room, and refused all writes for ever, because
 // no other voter was left to ask.
 func TestWritesResumeWithoutTheFullNode(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestWritesResumeWithoutTheFullNode) {
-		return
-	}
-	c := newSmallDisks(t, false)
-	leader := c.leader()
-	others := c.others(leader)
-	leader.must(t, AdminRequest{Op: AdminRemove, Node: others[0].id})
-	c.fill(others[1].id)
-	leader.must(t, AdminRequest{Op: AdminRemove, Node: others[1].id})
-	clustertest.Until(t, time.Minute, func() error { return tryPut(leader, "after", "1") })
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c := newSmallDisks(t, false)
+		leader := c.leader()
+		others := c.others(leader)
+		leader.must(t, AdminRequest{Op: AdminRemove, Node: others[0].id})
+		c.fill(others[1].id)
+		leader.must(t, AdminRequest{Op: AdminRemove, Node: others[1].id})
+		clustertest.Until(t, time.Minute, func() error { return tryPut(leader, "after", "1") })
+	})
 }
 
 // Giving up a reserve gains nothing here, as under an overdrawn quota.

@@ -28,37 +28,24 @@ const VirtualAddr = "127.0.0.1"
 // virtualNets has its *simnet.Net.
 var virtualHosts, virtualNets sync.Map
 
-// RanInVirtualTime runs a test in a synctest bubble, beside other tests, so that it waits for no
-// real clock. Its network is in memory, and its disk is real. Inside the bubble the result is
-// false:
-//
-//	func TestElection(t *testing.T) {
-//		if clustertest.RanInVirtualTime(t, TestElection) {
-//			return
-//		}
+// InVirtualTime is vtime.Test on a computer of its own, which Host returns. Its network is in
+// memory, and its disk is real.
 //
 // The clock stands still while a goroutine spins or waits for a mutex, and then the test fails. So
 // a test must keep the real clock if it holds up a goroutine that has a lock. It must not look up
 // names either.
-func RanInVirtualTime(t *testing.T, test func(*testing.T)) bool {
-	if _, inside := virtualHosts.Load(t); inside {
-		return false
-	}
-	t.Parallel()
-	InVirtualTime(t, test)
-	return true
-}
-
-// InVirtualTime runs a function in virtual time, for a test that must not run beside others.
 func InVirtualTime(t *testing.T, test func(*testing.T)) {
 	if stacks := startBubble(t, test).watch(time.Second); stacks != "" {
 		t.Fatalf("the virtual clock stands still, because of these goroutines:\n\n%s", stacks)
 	}
 }
 
-// Run is t.Run for a subtest in virtual time. A bubble itself can have no subtests.
+// Run is t.Run for a parallel subtest in virtual time. A bubble itself can have no subtests.
 func Run(t *testing.T, name string, test func(*testing.T)) {
-	t.Run(name, func(t *testing.T) { RanInVirtualTime(t, test) })
+	t.Run(name, func(t *testing.T) {
+		t.Parallel()
+		InVirtualTime(t, test)
+	})
 }
 
 // bubble is a test that runs in virtual time.

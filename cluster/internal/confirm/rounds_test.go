@@ -114,67 +114,67 @@ func TestRoundNeedsAMajorityOfVotersAtItsTerm(t *testing.T) {
 }
 
 func TestRoundFailsWhenTheTermChangesMeanwhile(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestRoundFailsWhenTheTermChangesMeanwhile) {
-		return
-	}
-	q := &fakeQuorum{term: 7, leads: true, self: true, others: []string{"b", "c"}}
-	answer := func(_ context.Context, round, term uint64) (confirmAnswer, error) {
-		q.set(8, true) // the leadership was lost and regained
-		return confirmAnswer{round: round, term: term}, nil
-	}
-	r := testRounds(t, q, map[string]reply{"b": answer, "c": refused})
-	if err := r.Confirm(context.Background()); !errors.Is(err, propose.ErrNotLeader) {
-		t.Errorf("got %v, want ErrNotLeader", err)
-	}
-	q.set(9, false)
-	if err := r.Confirm(context.Background()); !errors.Is(err, propose.ErrNotLeader) {
-		t.Errorf("not leading: got %v, want ErrNotLeader", err)
-	}
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		q := &fakeQuorum{term: 7, leads: true, self: true, others: []string{"b", "c"}}
+		answer := func(_ context.Context, round, term uint64) (confirmAnswer, error) {
+			q.set(8, true) // the leadership was lost and regained
+			return confirmAnswer{round: round, term: term}, nil
+		}
+		r := testRounds(t, q, map[string]reply{"b": answer, "c": refused})
+		if err := r.Confirm(context.Background()); !errors.Is(err, propose.ErrNotLeader) {
+			t.Errorf("got %v, want ErrNotLeader", err)
+		}
+		q.set(9, false)
+		if err := r.Confirm(context.Background()); !errors.Is(err, propose.ErrNotLeader) {
+			t.Errorf("not leading: got %v, want ErrNotLeader", err)
+		}
+	})
 }
 
 // TestReadIsServedByARoundThatBeganAfterIt: a read that arrives during a round waits for the next
 // round. All waiting reads share that round.
 func TestReadIsServedByARoundThatBeganAfterIt(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestReadIsServedByARoundThatBeganAfterIt) {
-		return
-	}
-	clustertest.NoLeaks(t)
-	var began atomic.Int64
-	gate := make(chan struct{})
-	answer := func(_ context.Context, round, term uint64) (confirmAnswer, error) {
-		began.Add(1)
-		<-gate
-		return confirmAnswer{round: round, term: term}, nil
-	}
-	r := testRounds(t, &fakeQuorum{term: 7, leads: true, self: true, others: []string{"b"}}, map[string]reply{"b": answer})
-	results := make(chan error, 20)
-	read := func(times int) {
-		for range times {
-			go func() { results <- r.Confirm(t.Context()) }()
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		clustertest.NoLeaks(t)
+		var began atomic.Int64
+		gate := make(chan struct{})
+		answer := func(_ context.Context, round, term uint64) (confirmAnswer, error) {
+			began.Add(1)
+			<-gate
+			return confirmAnswer{round: round, term: term}, nil
 		}
-	}
-	read(1)
-	clustertest.While(t, "the first round has not begun", func() bool { return began.Load() != 1 })
-	read(19)
-	clustertest.While(t, "the reads have not arrived", func() bool { return r.opts.Stats.Reads.Load() != 20 })
-	gate <- struct{}{} // the first round ends
-	if err := <-results; err != nil {
-		t.Fatal(err)
-	}
-	select {
-	case err := <-results:
-		t.Fatalf("a second read was served by a round that had begun before it (%v)", err)
-	case <-time.After(20 * time.Millisecond):
-	}
-	close(gate)
-	for range 19 {
+		r := testRounds(t, &fakeQuorum{term: 7, leads: true, self: true, others: []string{"b"}}, map[string]reply{"b": answer})
+		results := make(chan error, 20)
+		read := func(times int) {
+			for range times {
+				go func() { results <- r.Confirm(t.Context()) }()
+			}
+		}
+		read(1)
+		clustertest.While(t, "the first round has not begun", func() bool { return began.Load() != 1 })
+		read(19)
+		clustertest.While(t, "the reads have not arrived", func() bool { return r.opts.Stats.Reads.Load() != 20 })
+		gate <- struct{}{} // the first round ends
 		if err := <-results; err != nil {
-			t.Error(err)
+			t.Fatal(err)
 		}
-	}
-	if n := began.Load(); n > 3 {
-		t.Errorf("%d rounds for 20 reads", n)
-	}
+		select {
+		case err := <-results:
+			t.Fatalf("a second read was served by a round that had begun before it (%v)", err)
+		case <-time.After(20 * time.Millisecond):
+		}
+		close(gate)
+		for range 19 {
+			if err := <-results; err != nil {
+				t.Error(err)
+			}
+		}
+		if n := began.Load(); n > 3 {
+			t.Errorf("%d rounds for 20 reads", n)
+		}
+	})
 }
 
 func TestConfirmEndsWithItsContextAndWithTheRounds(t *testing.T) {

@@ -34,67 +34,67 @@ func installLikeRaft(rpc raft.RPC, to io.Writer) (int64, error) {
 }
 
 func TestSnapshotTravelsCompressed(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestSnapshotTravelsCompressed) {
-		return
-	}
-	sender, receiver := pair(t)
-	data := clustertest.SnapshotLike(rand.New(rand.NewPCG(6, 6)), 3<<20+1, 1)
-	sent := aside(func() error { return sender.send("r", bytes.NewReader(data), int64(len(data))) })
-	var got bytes.Buffer
-	if _, err := installLikeRaft(<-receiver.Consumer(), &got); err != nil {
-		t.Fatal(err)
-	}
-	if err := <-sent; err != nil || !bytes.Equal(got.Bytes(), data) {
-		t.Fatalf("%d of %d bytes, %v", got.Len(), len(data), err)
-	}
-	// At least the first block is compressed, whatever the network's pace.
-	if raw, wire := sender.sent.Raw.Load(), sender.sent.Wire.Load(); raw != uint64(len(data)) || wire >= raw {
-		t.Errorf("%d bytes became %d", raw, wire)
-	}
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		sender, receiver := pair(t)
+		data := clustertest.SnapshotLike(rand.New(rand.NewPCG(6, 6)), 3<<20+1, 1)
+		sent := aside(func() error { return sender.send("r", bytes.NewReader(data), int64(len(data))) })
+		var got bytes.Buffer
+		if _, err := installLikeRaft(<-receiver.Consumer(), &got); err != nil {
+			t.Fatal(err)
+		}
+		if err := <-sent; err != nil || !bytes.Equal(got.Bytes(), data) {
+			t.Fatalf("%d of %d bytes, %v", got.Len(), len(data), err)
+		}
+		// At least the first block is compressed, whatever the network's pace.
+		if raw, wire := sender.sent.Raw.Load(), sender.sent.Wire.Load(); raw != uint64(len(data)) || wire >= raw {
+			t.Errorf("%d bytes became %d", raw, wire)
+		}
+	})
 }
 
 // TestLeaderThatFallsSilentInASnapshot: raft's main thread reads the snapshot, and also votes. The
 // thread must not wait for ever.
 func TestLeaderThatFallsSilentInASnapshot(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestLeaderThatFallsSilentInASnapshot) {
-		return
-	}
-	sender, receiver := pair(t)
-	receiver.snapshotIdle = 50 * time.Millisecond
-	silence, end := io.Pipe()
-	half := io.MultiReader(bytes.NewReader(make([]byte, 300<<10)), silence)
-	sent := aside(func() error { return sender.send("r", half, 1<<20) })
-	if _, err := installLikeRaft(<-receiver.Consumer(), io.Discard); !errors.Is(err, errSnapshotIdle) {
-		t.Errorf("the receiver got %v", err)
-	}
-	_ = end.Close()
-	if err := <-sent; err == nil {
-		t.Error("the sender was not told")
-	}
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		sender, receiver := pair(t)
+		receiver.snapshotIdle = 50 * time.Millisecond
+		silence, end := io.Pipe()
+		half := io.MultiReader(bytes.NewReader(make([]byte, 300<<10)), silence)
+		sent := aside(func() error { return sender.send("r", half, 1<<20) })
+		if _, err := installLikeRaft(<-receiver.Consumer(), io.Discard); !errors.Is(err, errSnapshotIdle) {
+			t.Errorf("the receiver got %v", err)
+		}
+		_ = end.Close()
+		if err := <-sent; err == nil {
+			t.Error("the sender was not told")
+		}
+	})
 }
 
 // TestRefusedSnapshotIsNotReadToItsEnd: the receiver's disk may be full while gigabytes are still
 // to come.
 func TestRefusedSnapshotIsNotReadToItsEnd(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestRefusedSnapshotIsNotReadToItsEnd) {
-		return
-	}
-	sender, receiver := pair(t)
-	var taken atomic.Int64
-	random := clustertest.SnapshotLike(rand.New(rand.NewPCG(8, 8)), 1<<20, 0)
-	endless := readerFunc(func(p []byte) (int, error) { taken.Add(int64(len(p))); return copy(p, random), nil })
-	sent := aside(func() error { return sender.send("r", endless, 1<<50) })
-	disk, full := io.Pipe()
-	_ = disk.Close()
-	if _, err := installLikeRaft(<-receiver.Consumer(), full); err == nil {
-		t.Error("no error")
-	}
-	if err := <-sent; err == nil {
-		t.Error("the sender was not told")
-	}
-	if sent := taken.Load(); sent > 256<<20 { // more than sockets and buffers hold
-		t.Errorf("the sender sent %d bytes before it was told", sent)
-	}
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		sender, receiver := pair(t)
+		var taken atomic.Int64
+		random := clustertest.SnapshotLike(rand.New(rand.NewPCG(8, 8)), 1<<20, 0)
+		endless := readerFunc(func(p []byte) (int, error) { taken.Add(int64(len(p))); return copy(p, random), nil })
+		sent := aside(func() error { return sender.send("r", endless, 1<<50) })
+		disk, full := io.Pipe()
+		_ = disk.Close()
+		if _, err := installLikeRaft(<-receiver.Consumer(), full); err == nil {
+			t.Error("no error")
+		}
+		if err := <-sent; err == nil {
+			t.Error("the sender was not told")
+		}
+		if sent := taken.Load(); sent > 256<<20 { // more than sockets and buffers hold
+			t.Errorf("the sender sent %d bytes before it was told", sent)
+		}
+	})
 }
 
 type readerFunc func(p []byte) (int, error)

@@ -43,26 +43,26 @@ func TestLargeValueCostsFollowersNoMoreThanItsSize(t *testing.T) {
 
 // TestLargeEntriesArriveAsTheyWere, also at a node of an earlier version, which joins no parts.
 func TestLargeEntriesArriveAsTheyWere(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestLargeEntriesArriveAsTheyWere) {
-		return
-	}
-	sender, receiver := pair(t)
-	for _, joins := range []bool{true, false} {
-		sender.knows("r", receiver, joins)
-		var sent []*raft.Log
-		for i, size := range []int{0, 3*codec.PartBytes + 1, 10, codec.PartBytes, codec.PartBytes + 1, 2 * codec.PartBytes, 1} {
-			data := make([]byte, size)
-			_, _ = rand.NewChaCha8([32]byte{byte(i)}).Read(data) // it never fails
-			sent = append(sent, &raft.Log{Index: uint64(6 + i), Term: 2, Data: data, Extensions: append([]byte{byte(i)}, data[:size*(i%2)]...)})
-		}
-		got := receiveEntries(t, sender, receiver, sent)
-		if len(got) != len(sent) {
-			t.Fatalf("%d entries arrive, %d were sent", len(got), len(sent))
-		}
-		for i, e := range got {
-			if e.Index != uint64(6+i) || e.Type != raft.LogCommand || !bytes.Equal(e.Data, sent[i].Data) || !bytes.Equal(e.Extensions, sent[i].Extensions) {
-				t.Errorf("entry %d of %d bytes arrives as entry %d of %d bytes, or with others", sent[i].Index, len(sent[i].Data), e.Index, len(e.Data))
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		sender, receiver := pair(t)
+		for _, joins := range []bool{true, false} {
+			sender.knows("r", receiver, joins)
+			var sent []*raft.Log
+			for i, size := range []int{0, 3*codec.PartBytes + 1, 10, codec.PartBytes, codec.PartBytes + 1, 2 * codec.PartBytes, 1} {
+				data := make([]byte, size)
+				_, _ = rand.NewChaCha8([32]byte{byte(i)}).Read(data) // it never fails
+				sent = append(sent, &raft.Log{Index: uint64(6 + i), Term: 2, Data: data, Extensions: append([]byte{byte(i)}, data[:size*(i%2)]...)})
+			}
+			got := receiveEntries(t, sender, receiver, sent)
+			if len(got) != len(sent) {
+				t.Fatalf("%d entries arrive, %d were sent", len(got), len(sent))
+			}
+			for i, e := range got {
+				if e.Index != uint64(6+i) || e.Type != raft.LogCommand || !bytes.Equal(e.Data, sent[i].Data) || !bytes.Equal(e.Extensions, sent[i].Extensions) {
+					t.Errorf("entry %d of %d bytes arrives as entry %d of %d bytes, or with others", sent[i].Index, len(sent[i].Data), e.Index, len(e.Data))
+				}
 			}
 		}
-	}
+	})
 }

@@ -19,38 +19,38 @@ type steppingDown struct {
 func (s *steppingDown) Leads(uint64) bool { return s.questions.Add(-1) >= 0 }
 
 func TestDeposedLeaderDelaysNoElection(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestDeposedLeaderDelaysNoElection) {
-		return
-	}
-	sender, receiver := pair(t)
-	leader := new(steppingDown)
-	leader.questions.Store(1)
-	sender.logs = leader
-	mustNotArrive := func(what string, req *raft.AppendEntriesRequest) {
-		select {
-		case <-receiver.Consumer():
-			t.Fatalf("%s has arrived from a node that no longer leads", what)
-		case <-sender.sendAside(req):
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		sender, receiver := pair(t)
+		leader := new(steppingDown)
+		leader.questions.Store(1)
+		sender.logs = leader
+		mustNotArrive := func(what string, req *raft.AppendEntriesRequest) {
+			select {
+			case <-receiver.Consumer():
+				t.Fatalf("%s has arrived from a node that no longer leads", what)
+			case <-sender.sendAside(req):
+			}
 		}
-	}
-	mustNotArrive("a request after a dial", entriesUpTo(1))
-	mustNotArrive("a heartbeat", &raft.AppendEntriesRequest{RPCHeader: header, Term: followedTerm})
+		mustNotArrive("a request after a dial", entriesUpTo(1))
+		mustNotArrive("a heartbeat", &raft.AppendEntriesRequest{RPCHeader: header, Term: followedTerm})
+	})
 }
 
 func TestFirstEntriesOfADistantLeaderWaitForNoDial(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestFirstEntriesOfADistantLeaderWaitForNoDial) {
-		return
-	}
-	candidate, voter := pair(t)
-	candidate.logs = new(distant)
-	asked := aside(func() error {
-		return candidate.RequestVote("r", "r", &raft.RequestVoteRequest{RPCHeader: header, Term: followedTerm}, new(raft.RequestVoteResponse))
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		candidate, voter := pair(t)
+		candidate.logs = new(distant)
+		asked := aside(func() error {
+			return candidate.RequestVote("r", "r", &raft.RequestVoteRequest{RPCHeader: header, Term: followedTerm}, new(raft.RequestVoteResponse))
+		})
+		rpc := <-voter.Consumer()
+		time.Sleep(100 * time.Millisecond) // the voter stores its vote
+		rpc.Respond(&raft.RequestVoteResponse{Term: followedTerm, Granted: true}, nil)
+		must(t, <-asked)
+		if candidate.wires.take("r") == nil {
+			t.Error("the new leader must dial first")
+		}
 	})
-	rpc := <-voter.Consumer()
-	time.Sleep(100 * time.Millisecond) // the voter stores its vote
-	rpc.Respond(&raft.RequestVoteResponse{Term: followedTerm, Granted: true}, nil)
-	must(t, <-asked)
-	if candidate.wires.take("r") == nil {
-		t.Error("the new leader must dial first")
-	}
 }

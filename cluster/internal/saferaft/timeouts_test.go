@@ -39,50 +39,50 @@ func TestTimeoutsFollowTheDelays(t *testing.T) {
 // TestLateAnswersKeepAPatientLeader: while a busy follower is late, the transport tells raft that
 // the follower has answered, but not for longer than the leader's timeouts.
 func TestLateAnswersKeepAPatientLeader(t *testing.T) {
-	if clustertest.RanInVirtualTime(t, TestLateAnswersKeepAPatientLeader) {
-		return
-	}
-	sender, receiver := pair(t)
-	beat := func() <-chan error {
-		return sender.sendAside(&raft.AppendEntriesRequest{RPCHeader: header, Term: followedTerm})
-	}
-	yes := true
-	answer := func() {
-		rpc := <-receiver.Consumer()
-		rpc.Respond(&raft.AppendEntriesResponse{Term: followedTerm, Success: yes}, nil)
-	}
-	mustWait := func(why string) {
-		t.Helper()
-		late := beat()
-		select {
-		case <-late:
-			t.Errorf("a heartbeat without an answer counts %s", why)
-		case <-time.After(50 * time.Millisecond):
-			answer()
-			if err := <-late; err != nil {
-				t.Error(err)
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		sender, receiver := pair(t)
+		beat := func() <-chan error {
+			return sender.sendAside(&raft.AppendEntriesRequest{RPCHeader: header, Term: followedTerm})
+		}
+		yes := true
+		answer := func() {
+			rpc := <-receiver.Consumer()
+			rpc.Respond(&raft.AppendEntriesResponse{Term: followedTerm, Success: yes}, nil)
+		}
+		mustWait := func(why string) {
+			t.Helper()
+			late := beat()
+			select {
+			case <-late:
+				t.Errorf("a heartbeat without an answer counts %s", why)
+			case <-time.After(50 * time.Millisecond):
+				answer()
+				if err := <-late; err != nil {
+					t.Error(err)
+				}
 			}
 		}
-	}
-	mustWait("though the follower was never heard")
-	mustWait("on an idle machine")
-	sender.timeouts.Note(time.Second)
-	if err := <-beat(); err != nil { // nobody has answered yet
-		t.Error(err)
-	}
-	answer()
-	p := sender.pulses.get("r")
-	clustertest.Until(t, 5*time.Second, func() error {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		if p.pending != nil {
-			return errors.New("the answer has not arrived")
+		mustWait("though the follower was never heard")
+		mustWait("on an idle machine")
+		sender.timeouts.Note(time.Second)
+		if err := <-beat(); err != nil { // nobody has answered yet
+			t.Error(err)
 		}
-		p.heard = p.heard.Add(-maxTimeoutFactor * sender.timeouts.usual)
-		return nil
+		answer()
+		p := sender.pulses.get("r")
+		clustertest.Until(t, 5*time.Second, func() error {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			if p.pending != nil {
+				return errors.New("the answer has not arrived")
+			}
+			p.heard = p.heard.Add(-maxTimeoutFactor * sender.timeouts.usual)
+			return nil
+		})
+		yes = false
+		mustWait("though the follower has been silent for long")
+		yes = true
+		mustWait("though the follower has refused the one before")
 	})
-	yes = false
-	mustWait("though the follower has been silent for long")
-	yes = true
-	mustWait("though the follower has refused the one before")
 }
