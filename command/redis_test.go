@@ -8,12 +8,12 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 var record = flag.Bool("record", false, "write the table of the installed redis-server into "+redisTable)
@@ -111,24 +111,17 @@ func TestRowsAgreeWithRedis(t *testing.T) {
 }
 
 func recordRedis(t *testing.T) {
-	socket := filepath.Join(t.TempDir(), "s")
-	server := exec.CommandContext(t.Context(), "redis-server", "--port", "0", "--unixsocket", socket, "--save", "")
-	if err := server.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = server.Wait() }) // the end of the context has killed it
+	url := "redis://" + rig.StartRedis(t)
 	ask := func(line string) (reply []any, err error) {
-		out, err := exec.Command("redis-cli", append([]string{"-s", socket, "-2", "--json"}, strings.Fields(line)...)...).Output()
+		out, err := exec.Command("redis-cli", append([]string{"-u", url, "-2", "--json"}, strings.Fields(line)...)...).Output()
 		if err == nil {
 			err = json.Unmarshal(out, &reply)
 		}
 		return reply, err
 	}
 	commands, err := ask("COMMAND")
-	for end := time.Now().Add(time.Minute); err != nil; commands, err = ask("COMMAND") {
-		if time.Now().After(end) {
-			t.Fatal(err)
-		}
+	if err != nil {
+		t.Fatal(err)
 	}
 	words := func(v any) []string {
 		return strings.Fields(strings.NewReplacer("[", "", "]", "").Replace(fmt.Sprint(v)))

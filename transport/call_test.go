@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/network/simnet"
 )
@@ -107,7 +108,7 @@ func unknown(err error) bool {
 func TestDeadPeerFailsFastAndNotSent(t *testing.T) {
 	checkLeaks(t)
 	caller := newPeer(t, "n1")
-	addr := "n2@" + closedAddr(t)
+	addr := "n2@" + rig.FreeAddr(t)
 	for i := range 50 { // some calls dial, and the others fail immediately
 		if _, err := caller.Call(short(t), addr, KindConfirm, 0, nil); !errors.Is(err, ErrNotSent) {
 			t.Fatalf("call %d: %v, want ErrNotSent", i, err)

@@ -138,16 +138,6 @@ func dialRaw(t testing.TB, p *Peer) net.Conn {
 	return conn
 }
 
-// closedAddr is an address where nobody listens.
-func closedAddr(t testing.TB) string {
-	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	addr := listener.Addr().String()
-	must(t, listener.Close())
-	return addr
-}
-
 func payload(i, size int) []byte {
 	b := []byte(fmt.Sprintf("payload %d ", i))
 	for len(b) < size { // doubling: byte by byte is slow under the race detector

@@ -8,11 +8,12 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bench/internal/testbed"
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 func testRedis(t *testing.T) *testbed.Cluster {
 	t.Helper()
-	setup := redisSystem(t.Context(), t.TempDir(), freePort(t)).setup
+	setup := redisSystem(t.Context(), t.TempDir(), rig.FreePort(t)).setup
 	setup.Flags = []string{"--appendfsync", "no"}
 	redis, err := testbed.Start(t.Context(), setup)
 	if err != nil {

@@ -75,15 +75,6 @@ func (l laptop) kill(node string) {
 	must(l.T, errors.Join(process.Kill(), process.Release()))
 }
 
-// freePort returns a port for dev, outside the ranges of other tests.
-func freePort() int {
-	for port := 11500 + os.Getpid()%50*4; ; port += 4 {
-		if l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port)); err == nil && l.Close() == nil {
-			return port
-		}
-	}
-}
-
 // This test needs nothing of Unix, so make test-platforms also runs it as a program for Windows.
 func TestFirstDayOnAnySystem(t *testing.T) {
 	if testing.Short() {
@@ -91,7 +82,7 @@ func TestFirstDayOnAnySystem(t *testing.T) {
 	}
 	self, err := os.Executable()
 	must(t, err)
-	l := laptop{t, self, t.TempDir(), freePort()}
+	l := laptop{t, self, t.TempDir(), rig.FreeDevPort(t, 3)}
 	cmd := l.command("dev", "--restart", "--dir", "data", "--resp-port", strconv.Itoa(l.port))
 	cmd.Env = append(cmd.Env, "RAFTCASK_SEGMENT_BYTES=4MiB", "RAFTCASK_TRAILING_BYTES=512KiB", "RAFTCASK_SNAPSHOT_BYTES=1MiB")
 	dev, err := rig.StartLogged(cmd, filepath.Join(l.dir, "dev.log"))

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"os/exec"
 	"syscall"
@@ -128,6 +129,17 @@ func (p *Process) Await(ctx context.Context, limit time.Duration, ok func() erro
 		return fmt.Errorf("%s: %w\n%s", p.cmd.Path, err, p.Tail())
 	}
 	return nil
+}
+
+// awaitListener waits until the process accepts connections.
+func (p *Process) awaitListener(ctx context.Context, addr string) error {
+	return p.Await(ctx, TestTimeout, func() error {
+		conn, err := net.Dial("tcp", addr)
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
 }
 
 // Output returns what a process of StartLogged has written.

@@ -3,12 +3,10 @@ package rig
 import (
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"sync"
-	"time"
 )
 
 // The credentials of the S3 server.
@@ -52,14 +50,7 @@ func StartS3(ctx context.Context, addr, dir string) (*Process, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = server.Await(ctx, time.Minute, func() error {
-		conn, err := net.Dial("tcp", addr)
-		if err != nil {
-			return err
-		}
-		return conn.Close()
-	})
-	if err != nil {
+	if err := server.awaitListener(ctx, addr); err != nil {
 		_ = server.Kill() // it may have ended
 		return nil, err
 	}

@@ -4,13 +4,14 @@ import (
 	"bufio"
 	"fmt"
 	"net"
-	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // TestNodeTellsOfItselfAsRedisDoes sends the same commands to a node and to a real redis-server.
@@ -18,7 +19,7 @@ func TestNodeTellsOfItselfAsRedisDoes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs redis-server")
 	}
-	ours, theirs := startPorts(t, Config{}).resp.Addr().String(), startRedis(t)
+	ours, theirs := startPorts(t, Config{}).resp.Addr().String(), rig.StartRedis(t)
 	node, redis := talkTo(t, ours), talkTo(t, theirs)
 	compare := func(line, part string) { // part is a regular expression for what must be equal
 		t.Helper()
@@ -74,27 +75,6 @@ func TestNodeTellsOfItselfAsRedisDoes(t *testing.T) {
 			t.Errorf("CONFIG SET %s: %s", untrue, got)
 		}
 	}
-}
-
-func startRedis(t *testing.T) (addr string) {
-	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr = ln.Addr().String()
-	_ = ln.Close() // it only chose the port
-	_, port, _ := strings.Cut(addr, ":")
-	cmd := exec.Command("redis-server", "--bind", "127.0.0.1", "--port", port, "--dir", t.TempDir(), "--save", "")
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() }) // the error says that it was killed
-	until(t, "redis-server listens", func() bool {
-		conn, err := net.Dial("tcp", addr)
-		return err == nil && conn.Close() == nil
-	})
-	return addr
 }
 
 // talkTo returns a function that sends a command of plain words, and returns the reply as text.

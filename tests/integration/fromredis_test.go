@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -12,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
@@ -54,7 +54,7 @@ func fillRedis(t *testing.T, source *harness.Redis) {
 
 func TestImportCopiesARunningRedis(t *testing.T) {
 	t.Parallel()
-	addr := harness.StartRedis(t)
+	addr := rig.StartRedis(t)
 	source := harness.DialRedis(t, addr)
 	fillRedis(t, source)
 	mustAll(t, source, "ACL SETUSER hosted on >p@ss ~* +@read +@connection +info -dump -memory", "CONFIG SET requirepass secret")
@@ -123,10 +123,10 @@ func TestImportReadsRedisOverTLS(t *testing.T) {
 	dir, addr := harness.TempDir(t), harness.FreeAddr(t)
 	cert, key := filepath.Join(dir, "cert"), filepath.Join(dir, "key")
 	makeCertificate(t, cert, key)
-	host, port, _ := net.SplitHostPort(addr)
+	_, port, _ := net.SplitHostPort(addr)
 	socket := filepath.Join(dir, "socket")
-	harness.StartCommand(t, exec.Command("redis-server", "--bind", host, "--port", "0", "--tls-port", port, "--unixsocket", socket, "--dir", dir, "--save", "",
-		"--databases", "32", "--tls-cert-file", cert, "--tls-key-file", key, "--tls-auth-clients", "no"))
+	rig.StartRedisAt(t, addr, "", "--port", "0", "--tls-port", port, "--unixsocket", socket,
+		"--databases", "32", "--tls-cert-file", cert, "--tls-key-file", key, "--tls-auth-clients", "no")
 	var conn net.Conn
 	harness.Eventually(t, time.Minute, "redis-server listens", func() (err error) {
 		conn, err = net.Dial("unix", socket)

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
@@ -19,7 +19,7 @@ import (
 type redisSource struct {
 	*harness.Redis
 	addr, host, port string
-	process          *harness.CLI
+	process          *rig.Process
 }
 
 func (s redisSource) url() string { return "redis://app:pw@" + s.addr }
@@ -33,16 +33,7 @@ func startSourceAt(t *testing.T, addr string, flags ...string) redisSource {
 	t.Helper()
 	s := redisSource{addr: addr}
 	s.host, s.port, _ = net.SplitHostPort(s.addr)
-	s.process = harness.StartCommand(t, exec.Command("redis-server", append([]string{
-		"--bind", s.host, "--port", s.port, "--dir", harness.TempDir(t), "--save", "",
-		"--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "1",
-	}, flags...)...))
-	harness.Eventually(t, time.Minute, "redis-server answers", func() error {
-		if got := harness.Ask(s.addr, "DBSIZE"); got != int64(0) {
-			return fmt.Errorf("%v", got)
-		}
-		return nil
-	})
+	s.process = rig.StartRedisAt(t, addr, "repl-diskless-sync-delay 0\nrepl-ping-replica-period 1\n", flags...)
 	s.Redis = harness.DialRedis(t, s.addr)
 	mustAll(t, s.Redis, "ACL SETUSER app on >pw "+onPage(t, "from-redis.md", "The user in Redis needs `([^`]+)`"))
 	return s

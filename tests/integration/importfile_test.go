@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/internal/sys/input"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
@@ -203,7 +204,7 @@ func TestDamagedFileWritesNothing(t *testing.T) {
 
 func TestLargeKeysOfAFileEqualThoseOfItsServer(t *testing.T) {
 	t.Parallel()
-	n, source := startFileTarget(t), harness.StartRedis(t)
+	n, source := startFileTarget(t), rig.StartRedis(t)
 	const fill = `local pad = string.rep('x', 400)
 		for i = 1, 3000 do
 			redis.call('RPUSH', 'list', i .. pad) redis.call('SADD', 'set', i .. pad) redis.call('ZADD', 'zset', i / 7, i .. pad)

@@ -4,9 +4,7 @@ package integration
 
 import (
 	"fmt"
-	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -17,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
@@ -36,11 +35,9 @@ func startWatched(t *testing.T, replicas int, password string) *watched {
 		w.servers = append(w.servers, startReplica(t, master))
 	}
 	for range 3 {
-		addr, file := harness.FreeAddr(t), filepath.Join(harness.TempDir(t), "sentinel.conf")
-		host, port, _ := net.SplitHostPort(addr)
-		writeText(t, file, fmt.Sprintf("bind %s\nport %s\nrequirepass %q\nsentinel monitor jobs %s %s 2\n", host, port, password, master.host, master.port)+
-			"sentinel down-after-milliseconds jobs 4000\nsentinel failover-timeout jobs 5000\n")
-		harness.StartCommand(t, exec.Command("redis-server", file, "--sentinel"))
+		addr := harness.FreeAddr(t)
+		rig.StartRedisAt(t, addr, fmt.Sprintf("requirepass %q\nsentinel monitor jobs %s %s 2\n", password, master.host, master.port)+
+			"sentinel down-after-milliseconds jobs 4000\nsentinel failover-timeout jobs 5000\n", "--sentinel")
 		w.sentinels = append(w.sentinels, addr)
 	}
 	for _, addr := range w.sentinels {

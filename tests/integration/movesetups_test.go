@@ -3,12 +3,12 @@ package integration
 import (
 	"fmt"
 	"net"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
@@ -25,11 +25,11 @@ func TestSentinelsWorkAsTheyAreSetUp(t *testing.T) {
 		{"port PORT\n" + own, "redis://ADDR --redis-sentinel watcher:secret@ADDR"},
 		{withTLS + own, "redis://ADDR --redis-sentinel rediss://watcher:secret@ADDR --redis-tls-ca " + cert},
 	} {
-		master, addr, file := startSource(t), harness.FreeAddr(t), filepath.Join(harness.TempDir(t), "sentinel.conf")
-		host, port, _ := net.SplitHostPort(addr)
+		master, addr := startSource(t), harness.FreeAddr(t)
+		_, port, _ := net.SplitHostPort(addr)
 		mustAll(t, master.Redis, "RPUSH jobs "+port, "ACL SETUSER app +@all")
-		writeText(t, file, strings.ReplaceAll(c.settings, "PORT", port)+fmt.Sprintf("bind %s\nsentinel monitor jobs %s %s 1\n", host, master.host, master.port))
-		harness.StartCommand(t, exec.Command("redis-server", file, "--sentinel"))
+		config := strings.ReplaceAll(c.settings, "PORT", port) + fmt.Sprintf("sentinel monitor jobs %s %s 1\n", master.host, master.port)
+		rig.StartRedisAt(t, addr, config, "--sentinel")
 		master.await(t, "PUBSUB CHANNELS", "__sentinel__:hello")
 		args := strings.Fields(strings.ReplaceAll(c.args, "ADDR", addr))
 		n.run(0, "--redis-mode sentinel", append([]string{"import"}, args...)...)
@@ -52,7 +52,7 @@ func TestMoveSaysBeforeReadyThatTheTargetAppearsAsARedisCluster(t *testing.T) {
 
 func TestHugeFieldIsNamedAndStopsNoImport(t *testing.T) {
 	t.Parallel()
-	n, source := startFileTarget(t), harness.StartRedis(t)
+	n, source := startFileTarget(t), rig.StartRedis(t)
 	huge := strings.Repeat("x", 65<<20)
 	if got := fmt.Sprint(harness.Ask(source, "HSET", "huge", "f", huge), harness.Ask(source, "SET", "small", "1"), harness.Ask(source, "SAVE")); got != "1OKOK" {
 		t.Fatal(got)

@@ -157,7 +157,7 @@ func TestListenersGetTheSameAsFromRedis(t *testing.T) {
 	c := harness.StartCluster(t, 3)
 	awaitPublishing(t, c.Leader())
 	leader, follower := c.Leader().RespAddr(), c.Follower().RespAddr()
-	w := &twins{t: t, redis: harness.StartRedis(t), addrs: map[string]string{"": follower}}
+	w := &twins{t: t, redis: rig.StartRedis(t), addrs: map[string]string{"": follower}}
 	for _, proto := range []string{"2", "3"} {
 		w.run("~s HELLO " + proto + "\n~p HELLO " + proto + subscribing)
 	}

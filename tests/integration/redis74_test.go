@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
@@ -100,7 +101,7 @@ func TestRuleThatAnOldNodeCannotReadWaitsForTheLevel(t *testing.T) {
 
 func TestImportCopiesLibraries(t *testing.T) {
 	t.Parallel()
-	addr := harness.StartRedis(t)
+	addr := rig.StartRedis(t)
 	if got := harness.Ask(addr, "FUNCTION", "LOAD", counterLibrary); got != "counter" {
 		t.Fatal(got)
 	}

@@ -3,15 +3,13 @@ package integration
 import (
 	"fmt"
 	"net"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
@@ -30,20 +28,14 @@ func startWithSentinelPorts(t *testing.T) (c *harness.Cluster, ports []string) {
 
 // startRealSentinels runs a Redis with one replica and two Sentinels, and returns one of these.
 func startRealSentinels(t *testing.T) (addr string) {
-	master, replica := harness.StartRedis(t), harness.StartRedis(t)
+	master, replica := rig.StartRedis(t), rig.StartRedis(t)
 	host, port, _ := net.SplitHostPort(master)
 	harness.Ask(master, "CONFIG", "SET", "repl-diskless-sync-delay", "0")
 	harness.Ask(replica, "REPLICAOF", host, port)
 	awaitReplyWith(t, replica, "INFO replication", "master_link_status:up")
 	for range 2 {
 		addr = harness.FreeAddr(t)
-		ownHost, ownPort, _ := net.SplitHostPort(addr)
-		file := filepath.Join(t.TempDir(), "sentinel.conf")
-		text := fmt.Sprintf("bind %s\nport %s\nsentinel announce-ip %[1]s\nsentinel monitor mymaster %[3]s %s 1\n", ownHost, ownPort, host, port)
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		harness.StartCommand(t, exec.Command("redis-server", file, "--sentinel"))
+		rig.StartRedisAt(t, addr, fmt.Sprintf("sentinel announce-ip %s\nsentinel monitor mymaster %[1]s %s 1\n", host, port), "--sentinel")
 	}
 	return addr
 }

@@ -3,7 +3,7 @@ package software
 import (
 	"bufio"
 	"fmt"
-	"math/rand/v2"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
@@ -11,11 +11,16 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
-// buildProgram builds raftcask, and returns its path.
+// buildProgram builds raftcask, unless make has done so, and returns its path.
 func buildProgram(t *testing.T) string {
 	t.Helper()
+	if dir := os.Getenv("RAFTCASK_BUILT"); dir != "" {
+		return filepath.Join(dir, "raftcask")
+	}
 	binary := filepath.Join(t.TempDir(), "raftcask")
 	build := exec.Command("go", "build", "-buildvcs=false", "-o", binary, "./cmd/node")
 	build.Dir = "../.."
@@ -29,22 +34,13 @@ func buildProgram(t *testing.T) string {
 // its nodes.
 func startCluster(t *testing.T) []string {
 	t.Helper()
-	binary := buildProgram(t)
-	var errs []error
-	for range 10 {
-		port := 11000 + rand.IntN(5000) // the nodes use ports up to port+3002, and some of them may be taken
-		err := startAt(t, binary, port)
-		if err == nil {
-			var addrs []string
-			for i := range 3 {
-				addrs = append(addrs, fmt.Sprintf("127.0.0.1:%d", port+i))
-			}
-			return addrs
-		}
-		errs = append(errs, err)
+	port := rig.FreeDevPort(t, 3)
+	mustSucceed(t, startAt(t, buildProgram(t), port))
+	var addrs []string
+	for i := range 3 {
+		addrs = append(addrs, fmt.Sprintf("127.0.0.1:%d", port+i))
 	}
-	t.Fatalf("no cluster: %v", errs)
-	return nil
+	return addrs
 }
 
 // startAt starts a cluster, and returns when the cluster is ready. After an error, the cluster has

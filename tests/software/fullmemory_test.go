@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // backlogJobs is the length of each backlog. Long keys take the rest of the memory.
@@ -24,7 +26,7 @@ const (
 // memory. The page on queues has the results.
 func TestQueuesDoAsWellAsOnRedisInAFullMemory(t *testing.T) {
 	t.Parallel()
-	ours, theirs := newFullStore(t, startCluster(t)), newFullStore(t, []string{startRedis(t)})
+	ours, theirs := newFullStore(t, startCluster(t)), newFullStore(t, []string{rig.StartRedis(t)})
 	findRoles(t, ours.addrs)
 	ours.addBallast(t)
 	theirs.addBallast(t)

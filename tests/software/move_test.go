@@ -6,11 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // TestQueuesMoveInAndOutWhileTheyWork follows from-redis.md with real workers: from a Redis into
@@ -20,7 +21,7 @@ func TestQueuesMoveInAndOutWhileTheyWork(t *testing.T) {
 	t.Parallel()
 	binary, addrs := buildProgram(t), startCluster(t)
 	_, node := findRoles(t, addrs)
-	old, fresh := startRedis(t), startRedis(t)
+	old, fresh := rig.StartRedis(t), rig.StartRedis(t)
 	f := &fleet{t: t, own: node}
 	for _, p := range queuePrograms {
 		if p.name != "Celery" { // two queues are enough, and it takes longest to start
@@ -44,28 +45,6 @@ func TestQueuesMoveInAndOutWhileTheyWork(t *testing.T) {
 		}
 	}
 	f.each("the end", f.queues, func(q *queueRun) error { return errors.Join(q.await(q.enqueued), q.finish()) })
-}
-
-func startRedis(t *testing.T) string {
-	t.Helper()
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr := free.Addr().String()
-	_, port, _ := net.SplitHostPort(addr) // never fails
-	cmd := exec.CommandContext(t.Context(), "redis-server", "--bind", "127.0.0.1", "--port", port, "--dir", t.TempDir(), "--save", "")
-	if err := errors.Join(free.Close(), cmd.Start()); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test has killed it
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
-	defer cancel()
-	client := connect(t, addr)
-	if err := poll(ctx, func() error { return client.Ping(ctx).Err() }); err != nil {
-		t.Fatal(err)
-	}
-	return addr
 }
 
 // runningMove is a command with --follow.

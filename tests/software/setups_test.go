@@ -4,12 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"net"
 	"os/exec"
 	"slices"
 	"testing"
 
 	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // sentinelPorts returns the address of the Sentinel port of each node.
@@ -52,7 +53,7 @@ func TestSetUpsOfTheManualFindTheMaster(t *testing.T) {
 	addrs := startCluster(t)
 	leader, _ := findRoles(t, addrs)
 	ports := sentinelPorts(t, addrs)
-	ports[0] = closedAddr(t)
+	ports[0] = rig.FreeAddr(t)
 	if err := leader.Do(t.Context(), "ACL", "SETUSER", "default", ">secret").Err(); err != nil {
 		t.Fatal(err)
 	}
@@ -66,14 +67,4 @@ func TestSetUpsOfTheManualFindTheMaster(t *testing.T) {
 			t.Errorf("%s: %v\n%s", language, err, out)
 		}
 	}
-}
-
-// closedAddr returns an address that refuses connections.
-func closedAddr(t *testing.T) string {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer listener.Close()
-	return listener.Addr().String()
 }

@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
-	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,43 +13,12 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // startRedis runs a real redis-server without persistence until the test ends.
 func startRedis(t *testing.T) string {
-	if testing.Short() {
-		t.Skip("needs redis-server")
-	}
-	path, err := exec.LookPath("redis-server")
-	if err != nil {
-		t.Fatal(err)
-	}
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr := ln.Addr().String()
-	ln.Close()
-	_, port, _ := strings.Cut(addr, ":")
-	cmd := exec.Command(path, "--port", port, "--bind", "127.0.0.1", "--dir", t.TempDir(),
-		"--hz", "500", "--save", "", "--appendonly", "no", "--proto-max-bulk-len", strconv.Itoa(command.DefaultMaxValueBytes))
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := cmd.Process.Kill(); err != nil {
-			t.Errorf("stop redis-server: %v", err)
-		}
-		_ = cmd.Wait() // the error only says that the process was killed
-	})
-	eventually(t, "redis-server answers", func() bool {
-		conn, err := net.Dial("tcp", addr)
-		if err == nil {
-			conn.Close()
-		}
-		return err == nil
-	})
-	return addr
+	return rig.StartRedis(t, "--hz", "500", "--proto-max-bulk-len", strconv.Itoa(command.DefaultMaxValueBytes))
 }
 
 // comparison returns the seed of a comparison with Redis, and until when it goes on at least.

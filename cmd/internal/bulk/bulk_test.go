@@ -21,6 +21,7 @@ import (
 	"github.com/raftcask/raftcask/command/acl"
 	"github.com/raftcask/raftcask/command/commandtest"
 	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/transport/resp"
 )
 
@@ -358,16 +359,12 @@ func TestSummariesCountEachKindOfProblem(t *testing.T) {
 }
 
 func TestVerifyCanDemandAllNodes(t *testing.T) {
-	down, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_ = down.Close()
+	down := rig.FreeAddr(t)
 	c, dir := newCluster(t), t.TempDir()
-	if code, _, stderr := c.output(t.Context(), "verify", dir, "--addr", down.Addr().String()); code != cli.ExitDone || !strings.Contains(stderr, "left out") {
+	if code, _, stderr := c.output(t.Context(), "verify", dir, "--addr", down); code != cli.ExitDone || !strings.Contains(stderr, "left out") {
 		t.Errorf("exit code %d, %s", code, stderr)
 	}
-	if code, _, stderr := c.output(t.Context(), "verify", dir, "--addr", down.Addr().String(), "--all-nodes"); code != cli.ExitFailed || !strings.Contains(stderr, down.Addr().String()) {
+	if code, _, stderr := c.output(t.Context(), "verify", dir, "--addr", down, "--all-nodes"); code != cli.ExitFailed || !strings.Contains(stderr, down) {
 		t.Errorf("with --all-nodes: exit code %d, %s", code, stderr)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // raftcask runs a command line as the shell does.
@@ -105,19 +106,8 @@ func TestVersion(t *testing.T) {
 	}
 }
 
-// closedPort is an address where nobody listens.
-func closedPort(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = l.Close() }()
-	return l.Addr().String()
-}
-
 func TestNobodyAnswersIsAFailure(t *testing.T) {
-	addr := closedPort(t)
+	addr := rig.FreeAddr(t)
 	for _, args := range []string{"get a", "set a b", "del a", "cluster status"} {
 		code, stdout, stderr := raftcask(t, "", append(strings.Fields(args), "--addr", addr, "--timeout", "200ms")...)
 		if _, last, hinted := strings.Cut(stderr, "still trying\n"); hinted { // the hint comes after some time

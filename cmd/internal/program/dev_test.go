@@ -19,10 +19,11 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 func TestDevPortInUse(t *testing.T) {
-	port := freePorts(t, 3)
+	port := rig.FreeDevPort(t, 3)
 	for _, tc := range []struct {
 		port int
 		node string
@@ -209,7 +210,7 @@ func TestDevSaysWhyANodeDoesNotStart(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "n2", "identity.json"), []byte(`{"node_id":"somebody"}`), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	dev := start(t, "", "dev", "--dir", dir, "--resp-port", strconv.Itoa(freePorts(t, 3)))
+	dev := start(t, "", "dev", "--dir", dir, "--resp-port", strconv.Itoa(rig.FreeDevPort(t, 3)))
 	if code := dev.exit(t); code != cli.ExitFailed {
 		t.Errorf("exit code %d", code)
 	}
@@ -229,7 +230,7 @@ func TestDevIsReadyHoweverItsNodesAreReached(t *testing.T) {
 		"another address": {args: []string{"--bind", ownAddress(t)}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cmd := exec.Command(program, append([]string{"dev", "--nodes", "1", "--resp-port", strconv.Itoa(freePorts(t, 1))}, tc.args...)...)
+			cmd := exec.Command(program, append([]string{"dev", "--nodes", "1", "--resp-port", strconv.Itoa(rig.FreeDevPort(t, 1))}, tc.args...)...)
 			cmd.Env = append(os.Environ(), tc.env...)
 			startCommand(t, "ready ", cmd).stdout.wait(t)
 		})
@@ -295,7 +296,7 @@ func TestDevKeepsTheLogsOfAFailure(t *testing.T) {
 func TestSecondDevLeavesTheFirstAlone(t *testing.T) {
 	dir := t.TempDir()
 	startDev(t, 1, "--dir", dir)
-	code, _, stderr := raftcask(t, "", "dev", "--nodes", "1", "--dir", dir, "--resp-port", strconv.Itoa(freePorts(t, 1)))
+	code, _, stderr := raftcask(t, "", "dev", "--nodes", "1", "--dir", dir, "--resp-port", strconv.Itoa(rig.FreeDevPort(t, 1)))
 	if code != cli.ExitFailed || !strings.Contains(stderr, "in use") {
 		t.Errorf("exit code %d, %s", code, stderr)
 	}

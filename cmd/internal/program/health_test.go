@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/internal/sys/certs/certtest"
 )
 
@@ -22,7 +23,7 @@ func TestHealthNeedsNoLoginAndLeavesNoTrace(t *testing.T) {
 		"client certificates": {"--tls-cert", own.Cert, "--tls-key", own.Key, "--tls-client-ca", ca.Cert},
 	} {
 		t.Run(name, func(t *testing.T) {
-			port, audit, config := freePorts(t, 1), filepath.Join(t.TempDir(), "audit"), filepath.Join(t.TempDir(), "config")
+			port, audit, config := rig.FreeDevPort(t, 1), filepath.Join(t.TempDir(), "audit"), filepath.Join(t.TempDir(), "config")
 			t.Setenv(cli.PasswordVariable, "the-first-password")
 			node := start(t, "node is up", serveLine(t.TempDir(), append(secure, "--http-addr", loopback(port), "--audit-log", audit, "--log-level", "info")...)...)
 			t.Setenv(cli.PasswordVariable, "a-wrong-password")
@@ -46,8 +47,8 @@ func TestHealthNeedsNoLoginAndLeavesNoTrace(t *testing.T) {
 }
 
 func TestHealthSaysWhyNot(t *testing.T) {
-	waiting := loopback(freePorts(t, 1))
-	start(t, "node is up", serveLine(t.TempDir(), "--http-addr", waiting, "--join", closedPort(t), "--log-level", "info")...).stderr.wait(t)
+	waiting := loopback(rig.FreeDevPort(t, 1))
+	start(t, "node is up", serveLine(t.TempDir(), "--http-addr", waiting, "--join", rig.FreeAddr(t), "--log-level", "info")...).stderr.wait(t)
 	other := httptest.NewServer(http.RedirectHandler("/login", http.StatusFound))
 	defer other.Close()
 	silent := httptest.NewUnstartedServer(nil)
@@ -59,7 +60,7 @@ func TestHealthSaysWhyNot(t *testing.T) {
 	}{
 		{waiting + " --live", cli.ExitDone, "live"},
 		{waiting, cli.ExitFailed, "cluster"},
-		{closedPort(t), cli.ExitFailed, "not ready: nothing listens"},
+		{rig.FreeAddr(t), cli.ExitFailed, "not ready: nothing listens"},
 		{other.Listener.Addr().String(), cli.ExitFailed, "HTTP status 302"},
 		{silent.Listener.Addr().String() + " --timeout 50ms", cli.ExitFailed, "within 50ms"},
 		{"127.0.0.1:0", cli.ExitUsage, "needs the port"},

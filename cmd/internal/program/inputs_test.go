@@ -14,6 +14,7 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/internal/sys/certs/certtest"
 	"github.com/raftcask/raftcask/transport"
 )
@@ -30,7 +31,7 @@ func fileWith(t *testing.T, text string) string {
 // startServe runs a cluster of one node, and waits until it leads.
 func startServe(t *testing.T, dir string, more ...string) (p *process, port int) {
 	t.Helper()
-	port = freePorts(t, 1)
+	port = rig.FreeDevPort(t, 1)
 	more = append([]string{"--resp-addr", loopback(port), "--http-addr", loopback(port + httpPortOffset), "--log-level", "info"}, more...)
 	p = start(t, "msg=leading", serveLine(dir, more...)...)
 	p.stderr.wait(t)
@@ -77,7 +78,7 @@ func TestCheckFindsMistakesAndChangesNothing(t *testing.T) {
 }
 
 func TestNoMessagePrintsAPassword(t *testing.T) {
-	addr, check := closedPort(t), serveLine(t.TempDir(), "--check")
+	addr, check := rig.FreeAddr(t), serveLine(t.TempDir(), "--check")
 	lines := [][]string{
 		{"get", "a", "--addr", "redis://u:hunter@" + addr, "--timeout", "50ms"}, {"get", "a", "--addr", "redis://u:hunter@" + addr + "/1"},
 		{"get", "a", "-ahunter"}, {"get", "a", "--password=hunter"}, {"get", "a", "--addr", addr, "--password-file", "hunter"}, {"redis://u:hunter@h"},
@@ -145,7 +146,7 @@ func TestMistakeWithTLSEndsACommandAndNamesTheFlag(t *testing.T) {
 	ca, other := certtest.Authority(t), certtest.Authority(t)
 	good, expired := ca.Issue(t, "localhost", -time.Hour, certtest.Year), ca.Issue(t, "localhost", -time.Hour, -time.Minute)
 	foreign := other.Issue(t, "app", -time.Hour, certtest.Year)
-	plain := closedPort(t)
+	plain := rig.FreeAddr(t)
 	node, port := startServe(t, t.TempDir(), "--tls-cert", good.Cert, "--tls-key", good.Key, "--tls-client-ca", ca.Cert, "--plain-addr", plain)
 	old, oldPort := startServe(t, t.TempDir(), "--tls-cert", expired.Cert, "--tls-key", expired.Key)
 	addr := fmt.Sprint("localhost:", port)
@@ -156,7 +157,7 @@ func TestMistakeWithTLSEndsACommandAndNamesTheFlag(t *testing.T) {
 	}{
 		{[]string{"--addr", addr}, "this port needs TLS: connect with --tls"},
 		{[]string{"--addr", plain, "--tls"}, "this port has no TLS"},
-		{[]string{"--addr", addr + "," + closedPort(t), "--tls-ca", other.Cert}, "certificate with --tls-ca"},
+		{[]string{"--addr", addr + "," + rig.FreeAddr(t), "--tls-ca", other.Cert}, "certificate with --tls-ca"},
 		{[]string{"--addr", loopback(port), "--tls-ca", ca.Cert}, "--resp-advertise"},
 		{[]string{"--addr", addr, "--tls-ca", ca.Cert}, "needs a client certificate"},
 		{[]string{"--addr", addr, "--tls-ca", ca.Cert, "--tls-cert", foreign.Cert, "--tls-key", foreign.Key}, "needs a client certificate"},

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
@@ -102,20 +101,6 @@ func (p *process) exit(t *testing.T) int {
 	}
 }
 
-// freePorts returns a --resp-port for which all ports of n nodes are free. It stays below the ports
-// that the system gives to outgoing connections.
-func freePorts(t *testing.T, n int) int {
-	t.Helper()
-	for range 100 {
-		port := 15000 + 10*rand.IntN(1300)
-		if free(port, n) {
-			return port
-		}
-	}
-	t.Fatal("no free ports")
-	return 0
-}
-
 // Distances of a node's other ports from its RESP port.
 const (
 	httpPortOffset   = 1000
@@ -123,25 +108,12 @@ const (
 	gossipPortOffset = 3000
 )
 
-func free(port, nodes int) bool {
-	for _, offset := range []int{0, httpPortOffset, peerPortOffset, gossipPortOffset} {
-		for i := range nodes {
-			l, err := net.Listen("tcp", loopback(port+offset+i))
-			if err != nil {
-				return false
-			}
-			_ = l.Close()
-		}
-	}
-	return true
-}
-
 func loopback(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
 
 // startDev starts a cluster and waits until it is ready.
 func startDev(t *testing.T, nodes int, args ...string) (p *process, ports []int) {
 	t.Helper()
-	port := freePorts(t, nodes)
+	port := rig.FreeDevPort(t, nodes)
 	p = start(t, "ready ", append([]string{"dev", "--nodes", strconv.Itoa(nodes), "--resp-port", strconv.Itoa(port)}, args...)...)
 	p.stdout.wait(t)
 	for i := range nodes {
@@ -293,7 +265,7 @@ func TestBenchMeasuresAndLeavesNothing(t *testing.T) {
 // TestIdleClientsDoNotTakeTheFilesOfTheStore: if clients used all file descriptors, the node could
 // not create a segment, and would stop.
 func TestIdleClientsDoNotTakeTheFilesOfTheStore(t *testing.T) {
-	port := freePorts(t, 1)
+	port := rig.FreeDevPort(t, 1)
 	p := startCommand(t, "node is up", exec.Command("sh", "-c", `ulimit -n 128 && exec "$0" "$@"`, program, "serve", "--data", t.TempDir(),
 		"--resp-addr", loopback(port), "--http-addr", loopback(port+httpPortOffset), "--peer-addr", loopback(port+peerPortOffset),
 		"--gossip-addr", loopback(port+gossipPortOffset), "--segment-bytes", "1MiB"))

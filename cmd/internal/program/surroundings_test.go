@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 func TestOnlySignalsThatMeanStopEndANode(t *testing.T) {
@@ -44,7 +45,7 @@ func TestNodeStartsServesAndStopsWhileNobodyReadsItsOutput(t *testing.T) {
 			} else if err = w.SetWriteDeadline(time.Now().Add(100 * time.Millisecond)); err == nil {
 				_, _ = w.Write(make([]byte, 1<<20)) // ends at the deadline, with a full pipe
 			}
-			port := freePorts(t, 1)
+			port := rig.FreeDevPort(t, 1)
 			args := serveLine(t.TempDir(), "--resp-addr", loopback(port), "--log-level", "debug")
 			if strings.HasPrefix(name, "dev") {
 				args = []string{"dev", "--nodes", "1", "--resp-port", strconv.Itoa(port), "--dir", t.TempDir()}

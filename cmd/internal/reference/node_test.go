@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -61,7 +60,7 @@ func serve(t *testing.T, flags ...string) (addr map[string]string) {
 		addr = map[string]string{}
 		args := append([]string{"serve", "--data", t.TempDir(), "--log-level", "error"}, flags...)
 		for _, port := range []string{"resp", "http", "peer", "gossip", "etcd"} {
-			addr[port] = freeAddr(t)
+			addr[port] = rig.FreeAddr(t)
 			args = append(args, "--"+port+"-addr", addr[port])
 		}
 		var log bytes.Buffer
@@ -83,15 +82,6 @@ func serve(t *testing.T, flags ...string) (addr map[string]string) {
 		}
 	})
 	return addr
-}
-
-func freeAddr(t *testing.T) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = l.Close() }()
-	return l.Addr().String()
 }
 
 // answers reports whether an HTTP port gives any answer. One with TLS answers with status 400.

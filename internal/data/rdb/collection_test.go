@@ -5,16 +5,14 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"net"
-	"os/exec"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 func packedString(b string) string { return string(appendString(nil, []byte(b))) }
@@ -113,22 +111,7 @@ func TestFormsOfOtherVersions(t *testing.T) {
 // TestRedisReadsTheseFormsAlike checks the payloads above, which no Redis has written: Redis must
 // accept them, and dump the contents that the table expects.
 func TestRedisReadsTheseFormsAlike(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs redis-server")
-	}
-	socket := filepath.Join(t.TempDir(), "s")
-	server := exec.CommandContext(t.Context(), "redis-server", "--port", "0", "--unixsocket", socket, "--save", "", "--sanitize-dump-payload", "yes")
-	if err := server.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = server.Wait() }) // the end of the context has killed it
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
-		if conn, err := net.Dial("unix", socket); err == nil {
-			conn.Close()
-			break
-		}
-	}
-	c := redis.NewClient(&redis.Options{Network: "unix", Addr: socket})
+	c := redis.NewClient(&redis.Options{Addr: rig.StartRedis(t, "--sanitize-dump-payload", "yes")})
 	defer c.Close()
 	for _, f := range forms {
 		if f.newer {

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"fmt"
 	"net"
-	"os/exec"
 	"strconv"
 	"strings"
 	"testing"
@@ -138,27 +137,6 @@ func Ask(addr string, args ...string) any {
 		return err
 	}
 	return reply
-}
-
-// StartRedis runs a redis-server for the tests that compare with it, and returns its address.
-func StartRedis(t testing.TB) string {
-	t.Helper()
-	addr := FreeAddr(t)
-	host, port, err := net.SplitHostPort(addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := StartCommand(t, exec.Command("redis-server", "--bind", host, "--port", port, "--dir", TempDir(t), "--save", "", "--appendonly", "no"))
-	Eventually(t, ReadyTimeout, "redis-server answers", func() error {
-		if !c.Running() {
-			t.Fatalf("redis-server ended: %s", &c.stdout)
-		}
-		if got := Ask(addr, "DBSIZE"); got != int64(0) {
-			return fmt.Errorf("%v", got)
-		}
-		return nil
-	})
-	return addr
 }
 
 // FirstWord returns the first word of a text, which is the code of an error reply.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
+	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
@@ -200,7 +201,7 @@ func TestSemanticsAgreeWithRedis(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs Redis")
 	}
-	addr := harness.StartRedis(t)
+	addr := rig.StartRedis(t)
 	rng := harness.NewRand(t)
 	c := harness.DialRedis(t, addr)
 	sem := semantics{slack: roundingSlack}
