@@ -61,6 +61,7 @@ func (r *rack) votes(m *rackMachine) bool {
 }
 
 func TestVoterThatOnlyGossipMissesGetsTheWholeWait(t *testing.T) {
+	t.Parallel()
 	var blocked atomic.Value
 	wall := func(cfg *Config) {
 		ip, _, _ := strings.Cut(cfg.Resp.Bind, ":")

@@ -16,6 +16,7 @@ import (
 // TestNodeServesThroughTheLeaderWhileItLoadsASnapshot sends commands from within a read of the
 // snapshot's hints. So a command that waited for the node's own keys would never be answered.
 func TestNodeServesThroughTheLeaderWhileItLoadsASnapshot(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, earlySnapshots, func(r *rack) {
 		roles := r.roles()
 		lease := strings.TrimLeft(roles[0].do("LEASE GRANT 600000"), "+:")
@@ -26,6 +27,7 @@ func TestNodeServesThroughTheLeaderWhileItLoadsASnapshot(t *testing.T) {
 }
 
 func TestLostRightEndsRenewalsAtANodeThatLoadsASnapshot(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, earlySnapshots, func(r *rack) {
 		roles := r.roles()
 		roles[0].do("ACL SETUSER app on >password ~* +@all")

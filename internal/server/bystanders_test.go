@@ -22,6 +22,7 @@ import (
 )
 
 func TestConsulSessionIsRenewedDuringAPause(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		m := h.roles()[1]
 		var session struct{ ID string }
@@ -37,6 +38,7 @@ func TestConsulSessionIsRenewedDuringAPause(t *testing.T) {
 }
 
 func TestLeaseOfAKilledHolderEndsBeforeItsScript(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		for _, m := range h.roles()[:2] {
 			id := m.do("LEASE GRANT 1000")
@@ -60,6 +62,7 @@ func TestLeaseOfAKilledHolderEndsBeforeItsScript(t *testing.T) {
 
 // etcd's library for Go closes its watches for good after any code but Unavailable and Internal.
 func TestWatcherMovesOnFromANodeThatOthersHaveFilled(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		m, ctx := h.leader(), metadata.AppendToOutgoingContext(h.ctx, rpctypes.MetadataClientAPIVersionKey, "3.6")
 		key := make([]byte, 60_000) // a few hundred such watches fill the node
@@ -92,6 +95,7 @@ func TestWatcherMovesOnFromANodeThatOthersHaveFilled(t *testing.T) {
 // Watch 1 begins in the revision of a write to its key, which etcd's library would repeat elsewhere.
 // An earlier outage does not shorten its stay.
 func TestWatchesStayAtACutOffNodeOnlyWhileOneOfThemWouldRepeat(t *testing.T) {
+	t.Parallel()
 	for _, lives := range []time.Duration{10 * time.Second, time.Hour} {
 		withHolding(t, func(h *holding) {
 			m, ctx := h.roles()[1], metadata.AppendToOutgoingContext(h.ctx, rpctypes.MetadataClientAPIVersionKey, "3.6")
@@ -126,6 +130,7 @@ func TestWatchesStayAtACutOffNodeOnlyWhileOneOfThemWouldRepeat(t *testing.T) {
 // etcd's library would open the watch again in the revision of its creation, unless a notice of
 // progress comes first.
 func TestWatchThatLeavesALaggingNodeRepeatsNoEvent(t *testing.T) {
+	t.Parallel()
 	for _, lacksIt := range []bool{false, true} {
 		withHolding(t, func(h *holding) {
 			slow := h.slowSegments(9 * time.Second)
@@ -148,6 +153,7 @@ func TestWatchThatLeavesALaggingNodeRepeatsNoEvent(t *testing.T) {
 }
 
 func TestWatchThatBeginsAtANodeThatHasLongLaggedRepeatsNoEvent(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		slow := h.slowSegments(9 * time.Second)
 		defer slow.Store(nil)
@@ -167,6 +173,7 @@ func TestWatchThatBeginsAtANodeThatHasLongLaggedRepeatsNoEvent(t *testing.T) {
 }
 
 func TestWatchOfANodeThatLeavesRepeatsNoEvent(t *testing.T) {
+	t.Parallel()
 	for _, removed := range []bool{false, true} {
 		withHolding(t, func(h *holding) {
 			roles, ctx := h.roles(), metadata.AppendToOutgoingContext(h.ctx, rpctypes.MetadataClientAPIVersionKey, "3.6")
@@ -189,6 +196,7 @@ func TestWatchOfANodeThatLeavesRepeatsNoEvent(t *testing.T) {
 // The stream logs in again before its event, because the users have changed. Failed logins from the
 // same address make that slow, and the node is removed meanwhile.
 func TestWatchWhoseNodeIsRemovedDuringADeliveryMissesNoEvent(t *testing.T) {
+	t.Parallel()
 	for offset := 50 * time.Millisecond; offset < 500*time.Millisecond; offset += 125 * time.Millisecond {
 		withHolding(t, func(h *holding) {
 			roles := h.roles()
@@ -240,6 +248,7 @@ func readToEnd(stream pb.Watch_WatchClient, resume int64) (_ int64, events int) 
 }
 
 func TestLockPassesToAWaiterWhoseNodeLags(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		slow := h.slowSegments(8 * time.Second)
 		roles := h.roles()

@@ -22,6 +22,7 @@ func withWallClocks(t *testing.T, nodes int, ahead time.Duration, test func(r *r
 
 // TestCorrectedClockLosesNoKey: each command is the first one after the clocks were set.
 func TestCorrectedClockLosesNoKey(t *testing.T) {
+	t.Parallel()
 	for _, nodes := range []int{1, 3} {
 		withWallClocks(t, nodes, 8*time.Hour, func(r *rack, set func(time.Duration)) {
 			m, ahead := r.roles()[nodes-1], 8*time.Hour
@@ -56,6 +57,7 @@ func TestCorrectedClockLosesNoKey(t *testing.T) {
 }
 
 func TestClockThatWasCorrectedDuringARestartLosesNoKey(t *testing.T) {
+	t.Parallel()
 	withWallClocks(t, 1, 8*time.Hour, func(r *rack, set func(time.Duration)) {
 		m := r.machines[0]
 		m.stop()

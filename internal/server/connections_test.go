@@ -70,6 +70,7 @@ func (k kept) closed() bool {
 }
 
 func TestNodeThatLeavesSoonServesButGetsNoNewClients(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		m := h.roles()[1]
 		m.do("RAFTCASK LEAVE LATER")
@@ -85,6 +86,7 @@ func TestNodeThatLeavesSoonServesButGetsNoNewClients(t *testing.T) {
 }
 
 func TestRemovedNodeSendsItsClientsElsewhere(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		m := h.roles()[1]
 		idle, writer, subscriber, worker := h.keep(m, ":7379"), h.keep(m, ":7379"), h.keep(m, ":7379"), h.keep(m, ":7379")
@@ -123,6 +125,7 @@ func TestRemovedNodeSendsItsClientsElsewhere(t *testing.T) {
 }
 
 func TestTimeoutClosesOnlyIdleClients(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		m := h.roles()[1]
 		idle, busy, subscriber, worker, monitor := h.keep(m, ":7379"), h.keep(m, ":7379"), h.keep(m, ":7379"), h.keep(m, ":7379"), h.keep(m, ":7379")
@@ -151,6 +154,7 @@ func TestTimeoutClosesOnlyIdleClients(t *testing.T) {
 }
 
 func TestAdministratorGetsIntoAFullRedisPort(t *testing.T) {
+	t.Parallel()
 	const full = "-ERR max number of clients reached"
 	withHolding(t, func(h *holding) {
 		m := h.leader()
@@ -188,6 +192,7 @@ func TestAdministratorGetsIntoAFullRedisPort(t *testing.T) {
 }
 
 func TestAdministratorGetsIntoFullPortsOfEtcdAndHTTP(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		m := h.leader()
 		m.do("ACL SETUSER app on >secret +@all -@dangerous +etcd ~*")
@@ -230,6 +235,7 @@ func TestAdministratorGetsIntoFullPortsOfEtcdAndHTTP(t *testing.T) {
 // With one address, rueidis asks for CLUSTER SLOTS. If that works, it panics at an MGET across
 // slots.
 func TestSentinelModeIsNotTakenForARedisCluster(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, func(cfg *Config) { cfg.NoCluster = true }, func(r *rack) {
 		roles := r.roles()
 		for line, want := range map[string]string{
@@ -244,6 +250,7 @@ func TestSentinelModeIsNotTakenForARedisCluster(t *testing.T) {
 }
 
 func TestMemoryStatsAndDoctorAnswer(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		h.set("second", "2")
 		stats, err := h.sdk().Do(h.ctx, "MEMORY", "STATS")
@@ -263,6 +270,7 @@ func TestMemoryStatsAndDoctorAnswer(t *testing.T) {
 }
 
 func TestLeakedClientsOfEtcdDoNotReplaceEachOtherWithoutEnd(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		m := h.leader()
 		put := func(conn *grpc.ClientConn) error {

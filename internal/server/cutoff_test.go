@@ -45,6 +45,7 @@ func (h *holding) holdInConsul(m *rackMachine) (session string, gaveUp chan stru
 
 // A semaphore has no lock delay, so its next holder begins as soon as the session has ended.
 func TestConsulsHolderThatIsCutOffGivesUpBeforeItsSessionEnds(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		role       int
 		leaderWait time.Duration
@@ -71,6 +72,7 @@ func TestConsulsHolderThatIsCutOffGivesUpBeforeItsSessionEnds(t *testing.T) {
 
 // By default, Consul's library gives a lock up after one failed read.
 func TestConsulsHolderSeesNoErrorInAnElectionOrAShortOutage(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		read := func(m *rackMachine, when string, want int) {
 			if status, body := h.http(m, "GET", "/v1/kv/first?consistent", "", ""); status != want {
@@ -93,6 +95,7 @@ func TestConsulsHolderSeesNoErrorInAnElectionOrAShortOutage(t *testing.T) {
 
 // etcd's library may notice the end of its TTL a second late.
 func TestEtcdsLeaseOutlastsTheDeadlineOfItsHolder(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		api := pb.NewLeaseClient(h.etcd(h.leader()))
 		_, err := api.LeaseGrant(h.ctx, &pb.LeaseGrantRequest{ID: 1, TTL: 5})
@@ -113,6 +116,7 @@ func TestEtcdsLeaseOutlastsTheDeadlineOfItsHolder(t *testing.T) {
 
 // A node that heals is in the same state until it has the data again.
 func TestNodeWithoutAClusterReportsAnOutageOnEveryPort(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		h.kill(h.machines...)
 		m := h.machines[0]

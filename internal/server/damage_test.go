@@ -63,6 +63,7 @@ func changesOfThePast(options string) func(h *holding, m *rackMachine) string {
 }
 
 func TestDamageReachesNoClientOfAnyPort(t *testing.T) {
+	t.Parallel()
 	for name, ask := range requestsBesideDamage {
 		for role, where := range []string{"leader", "follower"} {
 			if role > 0 && slices.Contains(leftToTheLeader, name) {

@@ -29,6 +29,7 @@ func (r *rack) moveApart(roundTrip time.Duration) {
 // A node compares its users with the leader's before it passes a command on. If it lags, that read
 // takes four round trips.
 func TestSessionIsRenewedAtADistantNodeThatLags(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		slow := h.slowSegments(1500 * time.Millisecond)
 		roles := h.roles()
@@ -61,6 +62,7 @@ func TestSessionIsRenewedAtADistantNodeThatLags(t *testing.T) {
 }
 
 func TestDistantNodesNameTheirLeader(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		r.moveApart(300 * time.Millisecond)
 		time.Sleep(5 * time.Second)
@@ -73,6 +75,7 @@ func TestDistantNodesNameTheirLeader(t *testing.T) {
 }
 
 func TestSubscriberOfADistantNodeOutlivesAnOutage(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		h.moveApart(300 * time.Millisecond)
 		time.Sleep(5 * time.Second)
@@ -97,6 +100,7 @@ func TestSubscriberOfADistantNodeOutlivesAnOutage(t *testing.T) {
 // The first slow sync interrupts the heartbeats, which raises the election timeout. The second one
 // ends the leadership.
 func TestLeaderThatStepsDownOverItsDiskIsReplacedAtOnce(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		slow := h.slowSegments(2400 * time.Millisecond)
 		defer slow.Store(nil)
@@ -118,6 +122,7 @@ func TestLeaderThatStepsDownOverItsDiskIsReplacedAtOnce(t *testing.T) {
 }
 
 func TestInitsAtDistantNodesAtOnceEnd(t *testing.T) {
+	t.Parallel()
 	founders := 3
 	withRack(t, 3, func(cfg *Config) { cfg.BootstrapExpect = founders }, func(r *rack) {
 		r.kill(r.machines...)
@@ -171,6 +176,7 @@ func (h *holding) subscriber(m *rackMachine) func(command, until string) (heard 
 }
 
 func TestDistantNodesCountASubscriberAtOnce(t *testing.T) {
+	t.Parallel()
 	far(t, func(h *holding, roles []*rackMachine) {
 		say := h.subscriber(roles[1])
 		for i := range 5 {
@@ -184,6 +190,7 @@ func TestDistantNodesCountASubscriberAtOnce(t *testing.T) {
 }
 
 func TestSubscriberOfADistantNodeHearsExactlyItsMessages(t *testing.T) {
+	t.Parallel()
 	far(t, func(h *holding, roles []*rackMachine) {
 		say := h.subscriber(roles[1])
 		for i := range 20 {

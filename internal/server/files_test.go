@@ -80,6 +80,7 @@ func withFiles(t *testing.T, pki bool, test func(f *filed, secret string)) {
 }
 
 func TestWrongCertificateFilesCutNoNodeOff(t *testing.T) {
+	t.Parallel()
 	withFiles(t, true, func(f *filed, _ string) {
 		m, other := f.leader(), certtest.Authority(f.t)
 		for _, wrong := range [][2]certtest.Pair{{other, f.ca}, {f.ca, other}, {other, other}} {
@@ -95,6 +96,7 @@ func TestWrongCertificateFilesCutNoNodeOff(t *testing.T) {
 }
 
 func TestMistakenAuthorityIsNotTrustedOnceTheOldFileIsBack(t *testing.T) {
+	t.Parallel()
 	withFiles(t, true, func(f *filed, _ string) {
 		m := f.roles()[1]
 		f.put(m, ".ca", certtest.Text(f.t, certtest.Authority(f.t).Cert))
@@ -105,6 +107,7 @@ func TestMistakenAuthorityIsNotTrustedOnceTheOldFileIsBack(t *testing.T) {
 }
 
 func TestExpiredCopyOfTheAuthorityCutsNoNodeOff(t *testing.T) {
+	t.Parallel()
 	withFiles(t, true, func(f *filed, _ string) {
 		m := f.roles()[1]
 		f.put(m, ".ca", f.ca.Expired(f.t))
@@ -120,6 +123,7 @@ func TestExpiredCopyOfTheAuthorityCutsNoNodeOff(t *testing.T) {
 }
 
 func TestAuthorityOfNodesChangesInAnyOrderAndDoesNotComeBack(t *testing.T) {
+	t.Parallel()
 	withFiles(t, true, func(f *filed, _ string) {
 		next := certtest.Authority(f.t)
 		for _, ca := range []certtest.Pair{next, f.ca} {
@@ -138,6 +142,7 @@ func TestAuthorityOfNodesChangesInAnyOrderAndDoesNotComeBack(t *testing.T) {
 }
 
 func TestNodeHealsWhileItsFilesAreWrong(t *testing.T) {
+	t.Parallel()
 	withFiles(t, true, func(f *filed, _ string) {
 		m := f.roles()[1]
 		f.put(m, ".secret", "")
@@ -152,6 +157,7 @@ func TestNodeHealsWhileItsFilesAreWrong(t *testing.T) {
 }
 
 func TestMemberThatStartedWithAWrongSecretTakesTheRightOne(t *testing.T) {
+	t.Parallel()
 	withFiles(t, false, func(f *filed, secret string) {
 		m := f.roles()[1]
 		f.kill(m)
@@ -164,6 +170,7 @@ func TestMemberThatStartedWithAWrongSecretTakesTheRightOne(t *testing.T) {
 }
 
 func TestLogAndDoctorNameTheSettingsThatHaveNoEffect(t *testing.T) {
+	t.Parallel()
 	withFiles(t, true, func(f *filed, _ string) {
 		m := f.roles()[1]
 		base, files := filepath.Join(f.dir, m.name), m.change

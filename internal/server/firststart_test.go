@@ -10,6 +10,7 @@ import (
 
 // The second start finds directories and files whose names the first one has not synced.
 func TestNodeThatWasKilledInItsFirstStartKeepsItsWritesAfterAPowerCut(t *testing.T) {
+	t.Parallel()
 	withRack(t, 1, nil, func(r *rack) {
 		m := r.machines[0]
 		r.kill(m)

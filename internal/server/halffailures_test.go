@@ -54,6 +54,7 @@ func (r *rack) mustBeReplacedOnce(roles []*rackMachine, bytes int, at ...*rackMa
 }
 
 func TestLeaderWithABadNetworkIsReplaced(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		nodes, bytes int
 		atLeader     bool
@@ -82,6 +83,7 @@ func TestLeaderWithABadNetworkIsReplaced(t *testing.T) {
 
 // With TLS, such a leader can open no connection either. Its own clients notice nothing.
 func TestBusyLeaderThatGetsNoLargePacketsIsReplaced(t *testing.T) {
+	t.Parallel()
 	withSecret(t, 3, func(r *rack) {
 		time.Sleep(3 * time.Second)
 		roles := r.roles()
@@ -93,6 +95,7 @@ func TestBusyLeaderThatGetsNoLargePacketsIsReplaced(t *testing.T) {
 }
 
 func TestDistantLeaderWhoseHandOverHangsIsReplaced(t *testing.T) {
+	t.Parallel()
 	withSecret(t, 3, func(r *rack) {
 		r.moveApart(150 * time.Millisecond)
 		time.Sleep(5 * time.Second)
@@ -119,6 +122,7 @@ const thinLinkBytes = 50_000
 func (r *rack) getUsedToDelays() { writeFor(5*time.Second, thinLinkBytes/3, r.leader()) }
 
 func TestLeaderWhoseLinkHasLittleBandwidthIsReplaced(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		time.Sleep(3 * time.Second)
 		roles := r.roles()
@@ -146,6 +150,7 @@ func (r *rack) shapeLinksFrom(bytesPerSecond int, machines ...*rackMachine) {
 }
 
 func TestLargeValuesDeposeNoLeaderWhoseLinksAreAsGoodAsAny(t *testing.T) {
+	t.Parallel()
 	for name, bytes := range map[string]int{"values of 8 MB": 8_000_000, "values that fit into the burst": 900_000} {
 		t.Run(name, func(t *testing.T) {
 			withRack(t, 3, forLargeValues, func(r *rack) {
@@ -161,6 +166,7 @@ func TestLargeValuesDeposeNoLeaderWhoseLinksAreAsGoodAsAny(t *testing.T) {
 }
 
 func TestValueThatNeedsHalfAMinuteOnEveryLinkIsStored(t *testing.T) {
+	t.Parallel()
 	change := func(cfg *Config) {
 		forLargeValues(cfg)
 		cfg.LeaderWait = time.Minute
@@ -183,6 +189,7 @@ func TestValueThatNeedsHalfAMinuteOnEveryLinkIsStored(t *testing.T) {
 }
 
 func TestLeaderWhoseBytesArriveFarMoreSlowlyThanOthersWouldIsReplaced(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, forLargeValues, func(r *rack) {
 		leader := r.leader()
 		r.shapeLinksFrom(shapedBytes, leader)
@@ -239,6 +246,7 @@ func stutter(machines ...*rackMachine) syncTimes {
 func always(each time.Duration) syncTimes { return func(*rackMachine) time.Duration { return each } }
 
 func TestLeaderWhoseDiskStuttersIsReplaced(t *testing.T) {
+	t.Parallel()
 	withSlowSyncs(t, func(r *rack, delay func(syncTimes)) {
 		roles := r.roles()
 		delay(stutter(roles[0]))
@@ -247,6 +255,7 @@ func TestLeaderWhoseDiskStuttersIsReplaced(t *testing.T) {
 }
 
 func TestLeaderStaysIfNoOtherWouldDoBetter(t *testing.T) {
+	t.Parallel()
 	everyLink := func(r *rack, harm func(from, to *rackMachine)) {
 		for _, from := range r.machines {
 			for _, to := range r.machines {
@@ -299,6 +308,7 @@ func keepLease(m *rackMachine, ttl time.Duration) {
 }
 
 func TestLeaseEndsOnTimeOnSlowDisks(t *testing.T) {
+	t.Parallel()
 	const ms, ttl = time.Millisecond, 30 * time.Second
 	for name, c := range map[string]struct {
 		syncs   syncTimes
@@ -334,6 +344,7 @@ func TestLeaseEndsOnTimeOnSlowDisks(t *testing.T) {
 }
 
 func TestLivingHoldersKeepTheirLeasesWhenSlowDisksStallAndRecover(t *testing.T) {
+	t.Parallel()
 	for _, stall := range []time.Duration{3 * time.Second, 6 * time.Second, 8 * time.Second} {
 		t.Run(stall.String(), func(t *testing.T) {
 			withSlowSyncs(t, func(r *rack, delay func(syncTimes)) {

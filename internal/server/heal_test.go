@@ -39,6 +39,7 @@ func (r *rack) restartDamaged(machines ...*rackMachine) {
 }
 
 func TestNodeHealsWhicheverFileIsDamaged(t *testing.T) {
+	t.Parallel()
 	remove := func(path string) func(m *rackMachine) {
 		return func(m *rackMachine) {
 			if err := vfs.RemoveAll(m.disk, path); err != nil {
@@ -71,6 +72,7 @@ func TestNodeHealsWhicheverFileIsDamaged(t *testing.T) {
 }
 
 func TestDamageReachesNoClient(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		damaged, asked int // by role
 		line, want     string
@@ -102,6 +104,7 @@ func TestDamageReachesNoClient(t *testing.T) {
 }
 
 func TestHealingWaitsForAHealthyMajority(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		r.fill()
 		roles := r.roles()
@@ -122,6 +125,7 @@ func TestHealingWaitsForAHealthyMajority(t *testing.T) {
 }
 
 func TestTwoDamagedNodesOfFiveHealOneAfterTheOther(t *testing.T) {
+	t.Parallel()
 	withRack(t, 5, nil, func(r *rack) {
 		damaged := r.roles()[1:3]
 		r.restartDamaged(damaged...)
@@ -135,6 +139,7 @@ func TestTwoDamagedNodesOfFiveHealOneAfterTheOther(t *testing.T) {
 
 // The leader's damage shows only when it sends its snapshot to the node that heals.
 func TestDamageThatOnlyTheHealingFindsIsHealedToo(t *testing.T) {
+	t.Parallel()
 	small := func(cfg *Config) {
 		cfg.Limits = cluster.Limits{SnapshotBytes: 32 << 10, TrailingBytes: 1 << 10}
 		cfg.Engine.Merge.Disabled = true // a merge would find the damage too
@@ -160,6 +165,7 @@ func TestDamageThatOnlyTheHealingFindsIsHealedToo(t *testing.T) {
 }
 
 func TestDamageOnAMajorityNamesTheWayOut(t *testing.T) {
+	t.Parallel()
 	withRack(t, 1, nil, func(r *rack) {
 		r.restartDamaged(r.machines...)
 		r.machines[0].awaitEnd("MANIFEST", "was left as it is", "raftcask cask salvage")
@@ -196,6 +202,7 @@ func (m *rackMachine) findDamage() {
 }
 
 func TestTwoBadDisksOfThreeHealBesideAnIntactLeader(t *testing.T) {
+	t.Parallel()
 	for name, spoil := range map[string]func(m *rackMachine){
 		"damaged": (*rackMachine).findDamage,
 		"closed":  func(m *rackMachine) { m.rack.restartDamaged(m) },
@@ -223,6 +230,7 @@ func TestTwoBadDisksOfThreeHealBesideAnIntactLeader(t *testing.T) {
 }
 
 func TestLostVoterCanBeRemovedBesideADamagedOne(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		r.fill()
 		roles := r.roles()
@@ -247,6 +255,7 @@ func TestLostVoterCanBeRemovedBesideADamagedOne(t *testing.T) {
 }
 
 func TestNoNodeGivesUpItsDataWhenAllAreDamaged(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		r.fill()
 		for _, m := range r.machines {
@@ -265,6 +274,7 @@ func TestNoNodeGivesUpItsDataWhenAllAreDamaged(t *testing.T) {
 }
 
 func TestVolumeThatComesLateBelowTheDataDirectoryEndsTheWait(t *testing.T) {
+	t.Parallel()
 	for _, dir := range []string{rackDir + "/groups", rackDir + "/groups/0000", rackStore} {
 		for _, late := range []time.Duration{5 * time.Second, 40 * time.Second} {
 			t.Run(fmt.Sprint(dir, late), func(t *testing.T) {
@@ -293,6 +303,7 @@ func TestVolumeThatComesLateBelowTheDataDirectoryEndsTheWait(t *testing.T) {
 }
 
 func TestDiskThatIsDamagedAgainAndAgainIsLeftToItsOperator(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		m := r.roles()[1]
 		for range datadir.MostDamages {
@@ -305,6 +316,7 @@ func TestDiskThatIsDamagedAgainAndAgainIsLeftToItsOperator(t *testing.T) {
 }
 
 func TestHealingWaitsForRoom(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		r.fill()
 		roles := r.roles()
@@ -318,6 +330,7 @@ func TestHealingWaitsForRoom(t *testing.T) {
 
 // To a client of Consul's API, 404 means that the key does not exist.
 func TestNodeThatWaitsToHealDeniesNoKey(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		roles := r.roles()
 		r.kill(roles[2])
@@ -337,6 +350,7 @@ func TestNodeThatWaitsToHealDeniesNoKey(t *testing.T) {
 }
 
 func TestRemovedNodeStaysRemoved(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		roles := r.roles()
 		m := roles[1]
@@ -356,6 +370,7 @@ func TestRemovedNodeStaysRemoved(t *testing.T) {
 }
 
 func TestManualRepairLeavesAllToTheOperator(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, func(cfg *Config) { cfg.ManualRepair = true }, func(r *rack) {
 		roles := r.roles()
 		m := roles[1]
@@ -377,6 +392,7 @@ func TestManualRepairLeavesAllToTheOperator(t *testing.T) {
 }
 
 func TestEmptyNodeTakesItsOldPlaceAfterTheWait(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		roles := r.roles()
 		m := roles[1]
@@ -394,6 +410,7 @@ func TestEmptyNodeTakesItsOldPlaceAfterTheWait(t *testing.T) {
 }
 
 func TestNodeWithANewVolumeTakesItsOldPlaceAtOnce(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, func(cfg *Config) { cfg.Timing.Replace = 10 * time.Minute }, func(r *rack) {
 		m := r.roles()[1]
 		r.kill(m)
@@ -424,6 +441,7 @@ func (r *rack) passLeadership(among []*rackMachine, done func() bool) (took time
 }
 
 func TestEmptyNodeTakesItsOldPlaceWhileLeadersChange(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		roles := r.roles()
 		m := roles[2]
@@ -438,6 +456,7 @@ func TestEmptyNodeTakesItsOldPlaceWhileLeadersChange(t *testing.T) {
 }
 
 func TestStandbyReplacesALostVoterWhileLeadersChange(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		roles, standby := r.roles(), r.add()
 		r.await("the standby is ready", standby.ready)
@@ -449,6 +468,7 @@ func TestStandbyReplacesALostVoterWhileLeadersChange(t *testing.T) {
 }
 
 func TestLateVolumeDoesNoHarm(t *testing.T) {
+	t.Parallel()
 	for _, late := range []time.Duration{5 * time.Second, 40 * time.Second} {
 		for _, running := range []bool{false, true} {
 			t.Run(fmt.Sprint(late, running), func(t *testing.T) {
@@ -500,6 +520,7 @@ func TestVolumeThatIsMountedUnderARunningNodeIsNotWritten(t *testing.T) {
 
 // Each round cuts the power a few operations later than the last, until the healing is over first.
 func TestHealingSurvivesAPowerCutAtEachStep(t *testing.T) {
+	t.Parallel()
 	stride := int32(1)
 	if vtime.HasRaceDetector() { // it makes a round twenty times as long; make test has all rounds
 		stride = 9
@@ -563,6 +584,7 @@ func serverOnVolume(volume, segment int64) (*Server, *syncBuffer) {
 }
 
 func TestRepeatingTheAdviceKeepsTheRepairedNode(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		roles := r.roles()
 		lost, advice := roles[2], ""
@@ -589,6 +611,7 @@ func TestRepeatingTheAdviceKeepsTheRepairedNode(t *testing.T) {
 }
 
 func TestFirstNodeWithoutItsVolumeFoundsNoSecondCluster(t *testing.T) {
+	t.Parallel()
 	withSecret(t, 3, func(r *rack) {
 		first := r.machines[0]
 		id, withSecret := first.node().ClusterID(), first.change

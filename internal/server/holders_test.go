@@ -154,6 +154,7 @@ func (h *holding) runScript(first string) {
 }
 
 func TestLocksSurviveAndTheSDKMovesOnWhenTheLeaderFails(t *testing.T) {
+	t.Parallel()
 	for name, fail := range map[string]func(h *holding, m *rackMachine){
 		"killed":  func(h *holding, m *rackMachine) { h.kill(m) },
 		"silent":  func(h *holding, m *rackMachine) { h.cut(m, true) },
@@ -214,6 +215,7 @@ func TestLocksSurviveAndTheSDKMovesOnWhenTheLeaderFails(t *testing.T) {
 }
 
 func TestHolderThatAloneCannotReachTheLeaderKeepsItsLock(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		var checks []func()
 		for i := range 10 { // so that some renewal is sent at the worst moment
@@ -230,6 +232,7 @@ func TestHolderThatAloneCannotReachTheLeaderKeepsItsLock(t *testing.T) {
 }
 
 func TestOtherCommandsCostTheSDKNoLock(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		db := h.sdk()
 		check := h.hold(db, "job")
@@ -254,6 +257,7 @@ func TestOtherCommandsCostTheSDKNoLock(t *testing.T) {
 }
 
 func TestFullDisksCostNoLock(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		check := h.hold(h.sdk(), "job")
 		for _, m := range h.machines {
@@ -275,6 +279,7 @@ func TestFullDisksCostNoLock(t *testing.T) {
 
 // Libraries such as ioredis and Lettuce have one connection for a whole program.
 func TestRenewalBehindAWaitingCommandKeepsItsLease(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		for i, first := range []string{"INCR hot", "BLPOP empty 5", script("")} {
 			for _, m := range h.roles()[:2] {
@@ -307,6 +312,7 @@ func TestRenewalBehindAWaitingCommandKeepsItsLease(t *testing.T) {
 }
 
 func TestManyEtcdRenewalsDoNotQueueBehindAScript(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		const leases = 100
 		api := pb.NewLeaseClient(h.etcd(h.roles()[1]))
@@ -333,6 +339,7 @@ func TestManyEtcdRenewalsDoNotQueueBehindAScript(t *testing.T) {
 }
 
 func TestCutOffNodeSendsHoldersAwayInTime(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		m := h.roles()[1]
 		api := pb.NewLeaseClient(h.etcd(m))
@@ -379,6 +386,7 @@ func TestCutOffNodeSendsHoldersAwayInTime(t *testing.T) {
 
 // etcd's Go client may pick the same node again, and has no time for a second wait there.
 func TestHolderThatComesBackToAFailingNodeIsSentAwayAtOnce(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		roles := h.roles()
 		api := pb.NewLeaseClient(h.etcd(roles[1]))
@@ -434,6 +442,7 @@ func (r *rack) slowSegments(each time.Duration) *atomic.Pointer[rackMachine] {
 
 // The deposed leader learns of the next one before it learns the fate of the renewals.
 func TestRenewalWhoseClientHasLeftIsNotPassedOn(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		slow := r.slowSegments(60 * time.Millisecond)
 		roles := r.roles()
@@ -474,6 +483,7 @@ func TestRenewalWhoseClientHasLeftIsNotPassedOn(t *testing.T) {
 }
 
 func TestRenewalAtALeaderWhoseDiskBecomesSlowGoesToTheNextLeader(t *testing.T) {
+	t.Parallel()
 	for _, renewal := range []string{"LEASE RENEW %s", "SET lock %[1]s IFEQ %[1]s PX 10000"} {
 		withRack(t, 3, nil, func(r *rack) {
 			slow := r.slowSegments(5 * time.Second)
@@ -491,6 +501,7 @@ func TestRenewalAtALeaderWhoseDiskBecomesSlowGoesToTheNextLeader(t *testing.T) {
 }
 
 func TestUserWhoLosesTheRightToItsKeysLosesItsLeases(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		m := h.roles()[1]
 		m.do("ACL SETUSER app on >secret +@all +etcd ~app/* ~mine/*")
@@ -543,6 +554,7 @@ func TestUserWhoLosesTheRightToItsKeysLosesItsLeases(t *testing.T) {
 }
 
 func TestWatchesOutliveALongOutage(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		db, roles := h.sdk(), h.roles()
 		var all sync.WaitGroup
@@ -582,6 +594,7 @@ func TestWatchesOutliveALongOutage(t *testing.T) {
 }
 
 func TestMajorityServesAfterARestartBesideALongerLogThatCannotCall(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		roles := h.roles()
 		heal := h.cut(roles[0], false)
@@ -601,6 +614,7 @@ func TestMajorityServesAfterARestartBesideALongerLogThatCannotCall(t *testing.T)
 }
 
 func TestLeaderThatNobodyCanCallHandsOver(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		roles := h.roles()
 		for _, follower := range roles[1:] {

@@ -14,6 +14,7 @@ import (
 )
 
 func TestIdleWorkersLeaveTheRoomThatFullDisksKeepForDeletes(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		other := h.call(h.machines[0])
 		other.want("RPUSH later job", "1")

@@ -90,6 +90,7 @@ func (c *caller) want(lines, want string) {
 }
 
 func TestLateCopyChangesNothingAfterAnyAnswer(t *testing.T) {
+	t.Parallel()
 	const (
 		group, entry, pending = "XGROUP CREATE k g $ MKSTREAM", "XADD k * f v", "XPENDING k g"
 		push, list            = "RPUSH k job", "LRANGE k 0 -1"
@@ -145,6 +146,7 @@ func TestLateCopyChangesNothingAfterAnyAnswer(t *testing.T) {
 }
 
 func TestUnblockedWorkerLeavesNoCopyThatTakesAJob(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		worker, other := h.call(h.machines[0]), h.call(h.machines[1])
 		id := worker.ask("CLIENT ID")
@@ -161,6 +163,7 @@ func TestUnblockedWorkerLeavesNoCopyThatTakesAJob(t *testing.T) {
 }
 
 func TestCopyThatStillWaitsLeavesTheJobToOthers(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		for i, m := range h.roles() {
 			slot := fmt.Sprint("ONCE s", i)
@@ -176,6 +179,7 @@ func TestCopyThatStillWaitsLeavesTheJobToOthers(t *testing.T) {
 }
 
 func TestOlderNumberTakesNoJobAfterANewerOneWasAnswered(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		worker := h.call(h.machines[0])
 		worker.want("ONCE s 2 BLPOP jobs 0.1", "nil")
@@ -186,6 +190,7 @@ func TestOlderNumberTakesNoJobAfterANewerOneWasAnswered(t *testing.T) {
 }
 
 func TestCopyThatWaitsForEverTakesNoJobWhenItsSlotIsForgotten(t *testing.T) {
+	t.Parallel()
 	withRack(t, 1, nil, func(r *rack) {
 		h := &holding{rack: r, ctx: r.t.Context()}
 		worker := h.call(h.machines[0])
@@ -200,6 +205,7 @@ func TestCopyThatWaitsForEverTakesNoJobWhenItsSlotIsForgotten(t *testing.T) {
 }
 
 func TestWorkerGetsTheJobThatItsAbandonedCopyHasTaken(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		m := h.roles()[1]
 		for i, timeout := range []string{"0.5", "0"} {
@@ -216,6 +222,7 @@ func TestWorkerGetsTheJobThatItsAbandonedCopyHasTaken(t *testing.T) {
 }
 
 func TestWorkerGetsItsJobAlthoughAnotherKeyHasChangedItsType(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		worker := h.call(h.machines[0]).send("ONCE s 1 BLPOP urgent jobs 0")
 		time.Sleep(time.Second)
@@ -225,6 +232,7 @@ func TestWorkerGetsItsJobAlthoughAnotherKeyHasChangedItsType(t *testing.T) {
 }
 
 func TestWaitThatEndsWithoutALeaderGetsNoNilBeforeItsNumberIsSettled(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		roles := h.roles()
 		worker, other := h.call(roles[1]), h.call(roles[0])
@@ -247,6 +255,7 @@ func TestWaitThatEndsWithoutALeaderGetsNoNilBeforeItsNumberIsSettled(t *testing.
 }
 
 func TestRefusedWriteMayBeSentAgainWithItsNumber(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, func(cfg *Config) { cfg.LeaderWait = 0 }, func(r *rack) {
 		h := &holding{rack: r, ctx: r.t.Context()}
 		roles := h.roles()
@@ -273,6 +282,7 @@ func (c tapped) Write(b []byte) (int, error) {
 }
 
 func TestLateCopiesOfTheSDKsPopsTakeNoJob(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		var pops sync.Map
 		db, err := client.New(client.Options{Addrs: []string{h.machines[0].ip.String()}, Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -302,6 +312,7 @@ func TestLateCopiesOfTheSDKsPopsTakeNoJob(t *testing.T) {
 
 // The figures in docs/exactly-once.md are those that this test logs.
 func TestIdleWorkerCostsOneSmallEntryForEachTimeout(t *testing.T) {
+	t.Parallel()
 	const period = time.Minute
 	looping := func(format string) func(*holding, int) {
 		return func(h *holding, id int) {

@@ -10,6 +10,7 @@ import (
 )
 
 func TestEveryCommandHasItsReplyByItsLatestTime(t *testing.T) {
+	t.Parallel()
 	const trip = 20 * time.Millisecond // more than a connection and its reply need
 	commands := []string{
 		"SET k v", "GET k", "KEYS *", "EVAL return(1) 0", "PUBLISH news x", "RAFTCASK READ 1 GET k", "LEASE RENEW 1",
@@ -53,6 +54,7 @@ func TestEveryCommandHasItsReplyByItsLatestTime(t *testing.T) {
 }
 
 func TestLargeWriteOutlastsAnElectionWithoutLeaderWait(t *testing.T) {
+	t.Parallel()
 	const bytes = 200_000
 	withRack(t, 3, func(cfg *Config) { cfg.LeaderWait = 0 }, func(r *rack) {
 		roles := r.roles()

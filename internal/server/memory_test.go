@@ -32,6 +32,7 @@ func TestHeapGetsWhatTheIndexLeaves(t *testing.T) {
 
 // The history of a key is garbage, but a hold keeps the sweep from it.
 func TestWriteThatWaitsForRoomIsAnsweredInTime(t *testing.T) {
+	t.Parallel()
 	const leaderWait = 3 * time.Second
 	for role := range 2 {
 		withRack(t, 3, func(cfg *Config) { cfg.LeaderWait = leaderWait }, func(r *rack) {

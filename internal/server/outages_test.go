@@ -87,6 +87,7 @@ func (r *rack) stopwatch() func(what string, least, most time.Duration) {
 }
 
 func TestWaitersOfANodeThatIsCutOffAreTold(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		m := h.roles()[1]
 		worker, sdk := m.dial().send("BLPOP q 0"), m.dial("CLIENT CAPA FAREWELL").send("BLPOP q 0")
@@ -103,6 +104,7 @@ func TestWaitersOfANodeThatIsCutOffAreTold(t *testing.T) {
 // TestNodeThatIsCutOffDisconnectsItsListeners, except for those of Sentinel, who wait for just
 // that.
 func TestNodeThatIsCutOffDisconnectsItsListeners(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		m := h.roles()[1]
 		subscriber, sentinel := m.dial("SUBSCRIBE news"), m.dial("SUBSCRIBE +switch-master")
@@ -120,6 +122,7 @@ func TestNodeThatIsCutOffDisconnectsItsListeners(t *testing.T) {
 }
 
 func TestNodeThatIsCutOffRefusesReads(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		leader, m := h.roles()[0], h.roles()[1]
 		reader := m.dial()
@@ -137,6 +140,7 @@ func TestNodeThatIsCutOffRefusesReads(t *testing.T) {
 // TestStaleReadsTellTheirAge reads from the only one of three nodes that still runs. The node tells
 // the age of its data, and refuses a read that demands newer data.
 func TestStaleReadsTellTheirAge(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		roles := r.roles()
 		last := roles[2].dial()
@@ -165,6 +169,7 @@ func TestStaleReadsTellTheirAge(t *testing.T) {
 // UNKNOWN. The client then reads the old value and sends another INCR. If the first one were
 // applied after that, the counter would be too high.
 func TestUnknownWriteIsNotAppliedLater(t *testing.T) {
+	t.Parallel()
 	for _, leaderWait := range []time.Duration{0, defaultLeaderWait} {
 		withRack(t, 3, func(cfg *Config) { cfg.LeaderWait = leaderWait }, func(r *rack) {
 			leader, follower := r.roles()[0], r.roles()[1]
@@ -188,6 +193,7 @@ func TestUnknownWriteIsNotAppliedLater(t *testing.T) {
 // TestGracefulStopHandsLeadershipOver: when a leader has ended, another node leads already, so
 // nobody waits for an election time-out.
 func TestGracefulStopHandsLeadershipOver(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		roles := r.roles()
 		old := roles[0].server.Load()
@@ -207,6 +213,7 @@ func (r *rack) lag(follower *rackMachine, length time.Duration) {
 }
 
 func TestNodeThatLagsHasAUserWhenItHasChangedIt(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		m := r.roles()[1]
 		admin := m.dial("ACL SETUSER app on >old")
@@ -219,6 +226,7 @@ func TestNodeThatLagsHasAUserWhenItHasChangedIt(t *testing.T) {
 }
 
 func TestNewUserLogsInAtANodeThatLags(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		m := r.roles()[1]
 		app := m.dial("ACL SETUSER other") // the node has just compared its users with the leader's
@@ -230,6 +238,7 @@ func TestNewUserLogsInAtANodeThatLags(t *testing.T) {
 }
 
 func TestFirstPasswordWorksAtANodeThatLags(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		m := r.roles()[1]
 		app := m.dial("ACL SETUSER other") // the node has just compared its users with the leader's

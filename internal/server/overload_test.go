@@ -86,6 +86,7 @@ func (r *rack) narrowLinks(trip time.Duration, bytesPerSecond int) {
 }
 
 func TestBulkWritersOnASlowLinkSlowOnlyThemselves(t *testing.T) {
+	t.Parallel()
 	const (
 		linkBytes = 625_000 // a second
 		length    = 20 * time.Second
@@ -136,6 +137,7 @@ func TestBulkWritersOnASlowLinkSlowOnlyThemselves(t *testing.T) {
 
 // Each value needs three seconds to reach the leader, which is longer than a usual try.
 func TestLargestValuesPassAFollowerOnASlowLink(t *testing.T) {
+	t.Parallel()
 	change := func(cfg *Config) { cfg.Engine.SegmentBytes, cfg.Engine.MaxValueBytes = 32<<20, 8<<20 }
 	withRack(t, 3, change, func(r *rack) {
 		r.narrowLinks(40*time.Millisecond, 2_500_000)
@@ -153,6 +155,7 @@ func TestLargestValuesPassAFollowerOnASlowLink(t *testing.T) {
 
 // A follower compares its users with the leader's every few seconds, which takes a read.
 func TestNoWriteAtADistantFollowerWaitsForItsUsers(t *testing.T) {
+	t.Parallel()
 	const trip = 200 * time.Millisecond
 	withRack(t, 3, nil, func(r *rack) {
 		r.moveApart(trip)
@@ -166,6 +169,7 @@ func TestNoWriteAtADistantFollowerWaitsForItsUsers(t *testing.T) {
 }
 
 func TestFollowerWithSlowerSyncsKeepsUp(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		slow := r.slowSegments(100 * time.Millisecond)
 		roles := r.roles()
@@ -183,6 +187,7 @@ func TestFollowerWithSlowerSyncsKeepsUp(t *testing.T) {
 
 // The values that wait need longer than --leader-wait, so each gets its turn at the last moment.
 func TestPlainClientsBeyondTheCapacityGetNoUnknown(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		at                        []int // indexes of rack.roles
 		writers, bytes, linkBytes int
@@ -235,6 +240,7 @@ func TestPlainClientsBeyondTheCapacityGetNoUnknown(t *testing.T) {
 }
 
 func TestClientsOfEtcdAndConsulBeyondTheCapacityGetNoUnknown(t *testing.T) {
+	t.Parallel()
 	const writers, bytes, linkBytes = 300, 64 << 10, 1_000_000
 	change := func(cfg *Config) {
 		forBulk(cfg)
@@ -345,6 +351,7 @@ func useBeside(t *testing.T, db *client.Client, held *lock.Lock, until time.Time
 }
 
 func TestSDKAtThreeTimesTheCapacityKeepsItsRateAndKnowsEachOutcome(t *testing.T) {
+	t.Parallel()
 	const length = 14 * time.Second
 	for name, c := range map[string]struct {
 		clients, bytes, linkBytes int
@@ -421,6 +428,7 @@ func (w *writer) repeatSet(r *rack, db *client.Client, key string, bytes int, pa
 }
 
 func TestLargerWriteGetsItsTurnBesideManySmallerOnes(t *testing.T) {
+	t.Parallel()
 	const writers, linkBytes, longest = 200, 1_250_000, 3 * time.Second
 	for name, c := range map[string]struct {
 		at, bytes int // at is an index of rack.roles
@@ -462,6 +470,7 @@ func TestLargerWriteGetsItsTurnBesideManySmallerOnes(t *testing.T) {
 }
 
 func TestSmallWriteWaitsForOneLargeValueAtMost(t *testing.T) {
+	t.Parallel()
 	const largeBytes, linkBytes = 3_000_000, 5_000_000
 	const oneValue = time.Second * largeBytes / linkBytes
 	withRack(t, 3, forLargeValues, func(r *rack) {

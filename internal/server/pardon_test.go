@@ -11,6 +11,7 @@ import (
 
 // The first node's snapshot is from when it was the only voter, so it would need nobody's vote.
 func TestSnapshotFromBeforeTheClusterGrewLeadsNowhere(t *testing.T) {
+	t.Parallel()
 	withRack(t, 1, nil, func(r *rack) {
 		first := r.machines[0]
 		alone := first.disk.KillClone()
@@ -33,6 +34,7 @@ func TestSnapshotFromBeforeTheClusterGrewLeadsNowhere(t *testing.T) {
 
 // The newest directory belongs to an id that the two older ones have never heard of.
 func TestSnapshotsFromBeforeAHealingDoNotWaitForEver(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		r.work()
 		restored, newest := r.machines[:2], r.machines[2]
@@ -55,6 +57,7 @@ func TestSnapshotsFromBeforeAHealingDoNotWaitForEver(t *testing.T) {
 
 // The cluster has the node's writes when the healing begins, and has lost them when it ends.
 func TestLastCopyThatIsSetAsideIsKept(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		roles := r.roles()
 		restored, healing := roles[:2], roles[2]

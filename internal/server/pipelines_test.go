@@ -45,6 +45,7 @@ func waitsOnPurpose(spec *command.Spec) bool {
 }
 
 func TestPipelineCostsItsRoundTripsOnce(t *testing.T) {
+	t.Parallel()
 	const roundTrip, few, many = 20 * time.Millisecond, 2, 22
 	withRack(t, 3, nil, func(r *rack) {
 		r.moveApart(roundTrip)
@@ -93,6 +94,7 @@ func (m *rackMachine) timePipeline(line string, first, n int) time.Duration {
 
 // Commands share only the answers that were asked for after their pipeline's last write.
 func TestPipelineSeesItsOwnChanges(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		h.moveApart(20 * time.Millisecond)
 		roles := h.roles()

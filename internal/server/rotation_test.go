@@ -12,6 +12,7 @@ import (
 
 // A dial takes four round trips, which is more than a read waits for its confirmation.
 func TestSecretOfDistantNodesChangesWithoutATrace(t *testing.T) {
+	t.Parallel()
 	const roundTrip = 300 * time.Millisecond
 	withSecret(t, 3, func(r *rack) {
 		r.moveApart(roundTrip)

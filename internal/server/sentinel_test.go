@@ -24,6 +24,7 @@ func (m *rackMachine) dialSentinel() rackConn {
 }
 
 func TestSentinelPortGivesNoDataAndNoMessagesOfApplications(t *testing.T) {
+	t.Parallel()
 	withSentinels(t, func(r *rack) {
 		m := r.leader()
 		listener := m.dialSentinel()
@@ -41,6 +42,7 @@ func TestSentinelPortGivesNoDataAndNoMessagesOfApplications(t *testing.T) {
 }
 
 func TestUnknownMasterIsLoggedWithTheSetting(t *testing.T) {
+	t.Parallel()
 	withSentinels(t, func(r *rack) {
 		m := r.leader()
 		m.dial().send("SENTINEL GET-MASTER-ADDR-BY-NAME shop").gets(m.ip.String() + " 7379")
@@ -52,6 +54,7 @@ func TestUnknownMasterIsLoggedWithTheSetting(t *testing.T) {
 }
 
 func TestSentinelTellsWhichNodesAreDownAndBack(t *testing.T) {
+	t.Parallel()
 	withSentinels(t, func(r *rack) {
 		roles := r.roles()
 		leader, own, other := roles[0], roles[1], roles[2]

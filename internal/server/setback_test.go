@@ -27,6 +27,7 @@ func (r *rack) mustNotLead(machines ...*rackMachine) {
 }
 
 func TestNodeThatWasSetBackLosesNoWrite(t *testing.T) {
+	t.Parallel()
 	for name, restoredRole := range map[string]int{"follower": 1, "leader": 0} {
 		t.Run(name, func(t *testing.T) {
 			withRack(t, 3, nil, func(r *rack) {
@@ -54,6 +55,7 @@ func TestNodeThatWasSetBackLosesNoWrite(t *testing.T) {
 // The node has forgotten its votes too, so it is not enough that the leader sends the entries
 // again.
 func TestNodeThatWasSetBackBesideALeaderComesBackAsANewOne(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		restored := r.roles()[1]
 		snapshot, id := restored.disk.KillClone(), restored.node().ID()
@@ -73,6 +75,7 @@ func TestNodeThatWasSetBackBesideALeaderComesBackAsANewOne(t *testing.T) {
 // Only the candidate reaches both the node that remembers and the one that was set back. The node
 // that remembers has a short log, and the candidate was away before the copy was made.
 func TestCandidateCarriesTheMarksBetweenItsVoters(t *testing.T) {
+	t.Parallel()
 	withRack(t, 5, nil, func(r *rack) {
 		roles := r.roles()
 		restored, observer, candidate := roles[2], roles[3], roles[4]
@@ -92,6 +95,7 @@ func TestCandidateCarriesTheMarksBetweenItsVoters(t *testing.T) {
 }
 
 func TestSnapshotsOfAllVolumesComeBackWithTheNewest(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		var snapshots []*simdisk.Mem
 		for _, m := range r.machines {
@@ -113,6 +117,7 @@ func TestSnapshotsOfAllVolumesComeBackWithTheNewest(t *testing.T) {
 }
 
 func TestReadmittedNodeElectsNoOlderLog(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		roles := r.roles()
 		newest, restored := roles[0], roles[1:]
@@ -137,6 +142,7 @@ func TestReadmittedNodeElectsNoOlderLog(t *testing.T) {
 
 // Nobody of the new majority has seen the node commit anything after the copy.
 func TestLastCopyIsKeptAndRaisesTheAlarm(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		roles := r.roles()
 		whole, restored, away := roles[0], roles[1], roles[2]
@@ -181,6 +187,7 @@ func TestLastCopyIsKeptAndRaisesTheAlarm(t *testing.T) {
 }
 
 func TestIdleClusterSavesNoMarks(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		m := r.roles()[1]
 		r.kill(m)
@@ -204,6 +211,7 @@ func TestIdleClusterSavesNoMarks(t *testing.T) {
 // The others have held an election of the same term as the one that they have forgotten, and have
 // written past the end of its log. So terms and indexes do not show what they lack.
 func TestDamagedLastCopyIsKeptWhenItsTermWasUsedAgain(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		roles := r.roles()
 		away, whole, restored := roles[0], roles[1], roles[2]
@@ -230,6 +238,7 @@ func TestDamagedLastCopyIsKeptWhenItsTermWasUsedAgain(t *testing.T) {
 }
 
 func TestStoreThatCannotBeComparedIsKept(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		m := r.roles()[1]
 		id := m.node().ID()
@@ -265,6 +274,7 @@ func (r *rack) add() *rackMachine {
 }
 
 func TestNodeThatKnowsItWasSetBackDoesNotLeadAlone(t *testing.T) {
+	t.Parallel()
 	withRack(t, 1, nil, func(r *rack) {
 		first := r.machines[0]
 		snapshot := first.disk.KillClone()
@@ -303,6 +313,7 @@ func (r *rack) putAllBack() {
 }
 
 func TestRestoreThatMayLoseAWriteAsksForAPerson(t *testing.T) {
+	t.Parallel()
 	for name, restore := range map[string]func(r *rack){
 		"a standby has more": func(r *rack) { r.add(); r.putAllBack() },
 		"a store is damaged": func(r *rack) { r.putAllBack(); r.machines[0].flipAt(rackStore+"/MANIFEST", 40) },
@@ -327,6 +338,7 @@ func TestRestoreThatMayLoseAWriteAsksForAPerson(t *testing.T) {
 }
 
 func TestRestoreWaitsForAStandbyThatMayHaveMore(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		standby := r.add()
 		r.work()
@@ -372,6 +384,7 @@ func (r *rack) refuseCalls(from *rackMachine) (heal func()) {
 }
 
 func TestRollbackLosesNoWriteThatAVoterWhichCannotCallHasApplied(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		whole, restored, away := r.setBackUnnoticed()
 		heal := r.refuseCalls(whole)
@@ -385,6 +398,7 @@ func TestRollbackLosesNoWriteThatAVoterWhichCannotCallHasApplied(t *testing.T) {
 
 // The voter with the write never answers for 5 s without calling.
 func TestRollbackLosesNoWriteIfAnOutageInterruptsTheElection(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		whole, restored, away := r.setBackUnnoticed()
 		r.kill(whole) // it forgets that the write is committed

@@ -11,6 +11,7 @@ import (
 )
 
 func TestSurvivorAnswersWhatEtcdAnswersWithoutALeader(t *testing.T) {
+	t.Parallel()
 	withHolding(t, func(h *holding) {
 		roles := h.roles()
 		conn := h.etcd(roles[1])

@@ -60,6 +60,7 @@ func (r *rack) wantReadingTransactions(when string) {
 }
 
 func TestTransactionThatOnlyReadsNeedsNoEntryAndNoRoom(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, func(cfg *Config) { cfg.Engine.SegmentBytes = 1 << 20 }, func(r *rack) {
 		r.set("k", "v")
 		r.wantReadingTransactions("with room")
@@ -82,6 +83,7 @@ func TestTransactionThatOnlyReadsNeedsNoEntryAndNoRoom(t *testing.T) {
 }
 
 func TestTransactionThatOnlyReadsPassesAPauseOfWrites(t *testing.T) {
+	t.Parallel()
 	withRack(t, 1, func(*Config) {}, func(r *rack) {
 		r.set("k", "v")
 		began := time.Now()
@@ -92,6 +94,7 @@ func TestTransactionThatOnlyReadsPassesAPauseOfWrites(t *testing.T) {
 }
 
 func TestLeaderWithoutAMajorityAnswersNoTransactionThatOnlyReads(t *testing.T) {
+	t.Parallel()
 	withRack(t, 3, func(*Config) {}, func(r *rack) {
 		r.set("k", "v")
 		roles := r.roles()
@@ -149,6 +152,7 @@ func (m *rackMachine) keepReading(request string, pause time.Duration) (stop fun
 }
 
 func TestReadingTransactionsDelayNoWrite(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		trip time.Duration
 		node int // in the order of roles

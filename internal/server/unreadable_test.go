@@ -45,6 +45,7 @@ func (r *rack) restartWithBadReads(length time.Duration) map[*rackMachine]*badRe
 }
 
 func TestReadErrorReachesNoClient(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		bad, asked int // by role
 		line, want string
@@ -79,6 +80,7 @@ func TestReadErrorReachesNoClient(t *testing.T) {
 }
 
 func TestOnlyALastingReadErrorAtTheStartIsHealed(t *testing.T) {
+	t.Parallel()
 	for _, file := range []string{".seg", "MANIFEST", "raft.db"} {
 		for _, length := range []time.Duration{time.Second / 2, time.Hour} {
 			t.Run(fmt.Sprint(file, length), func(t *testing.T) {
@@ -101,6 +103,7 @@ func TestOnlyALastingReadErrorAtTheStartIsHealed(t *testing.T) {
 }
 
 func TestClusterOutlivesAnOutageOfSharedStorage(t *testing.T) {
+	t.Parallel()
 	for _, atStart := range []time.Duration{0, 20 * time.Second} {
 		t.Run(fmt.Sprint(atStart), func(t *testing.T) {
 			withRack(t, 3, nil, func(r *rack) {

@@ -47,6 +47,7 @@ func (r *rack) wantWayBackClosed(because string) {
 }
 
 func TestOldCommandsKeepTheWayBackOpen(t *testing.T) {
+	t.Parallel()
 	withUpgradedRack(t, 3, keyspace.LevelEtcd, func(r *rack, _ func(*rackMachine, int)) {
 		for _, m := range r.machines {
 			for line, want := range map[string]string{
@@ -66,6 +67,7 @@ func TestOldCommandsKeepTheWayBackOpen(t *testing.T) {
 }
 
 func TestFirstCommandThatNeedsTheLevelWorks(t *testing.T) {
+	t.Parallel()
 	const counts = `EVAL "local n = redis.call('incr', 'runs') redis.call('msetex', 1, 'k', 'v') return n" 0`
 	for name, c := range map[string]struct {
 		role                int
@@ -91,6 +93,7 @@ func TestFirstCommandThatNeedsTheLevelWorks(t *testing.T) {
 
 // Release 0.7 switches a user off if a rule names a command that it does not know.
 func TestRuleAboutFinalizeLocksNobodyOutAfterARollback(t *testing.T) {
+	t.Parallel()
 	withUpgradedRack(t, 3, keyspace.LevelFinalizeRules-1, func(r *rack, _ func(*rackMachine, int)) {
 		const line = "ACL SETUSER ops on nopass +@all -RAFTCASK|FINALIZE"
 		m := r.roles()[1]
@@ -107,6 +110,7 @@ func TestRuleAboutFinalizeLocksNobodyOutAfterARollback(t *testing.T) {
 }
 
 func TestRefusedCommandDoesNotCloseTheWayBackLater(t *testing.T) {
+	t.Parallel()
 	withUpgradedRack(t, 3, keyspace.LevelPreferredZone, func(r *rack, _ func(*rackMachine, int)) {
 		roles := r.roles()
 		roles[2].stop()
@@ -126,6 +130,7 @@ func TestRefusedCommandDoesNotCloseTheWayBackLater(t *testing.T) {
 }
 
 func TestWayBackLastsForAWeekAfterTheLastUpgrade(t *testing.T) {
+	t.Parallel()
 	for _, nodes := range []int{1, 3} {
 		withUpgradedRack(t, nodes, keyspace.KnownLevel-1, func(r *rack, restart func(*rackMachine, int)) {
 			want := func(when string, upgraded time.Time) {
