@@ -42,25 +42,27 @@ func TestCallReachesTheHandler(t *testing.T) {
 func TestConcurrentCallsGetTheirOwnAnswers(t *testing.T) {
 	for name, change := range map[string]func(*PeerConfig){"plain": plain, "TLS": bySecret(t, NewSecret())} {
 		t.Run(name, func(t *testing.T) {
-			server, caller := serving(t, KindForward, echo, change)
-			ctx := short(t)
-			var callers sync.WaitGroup
-			for g := range 64 {
-				callers.Go(func() {
-					for i := range 50 {
-						req := payload(g*1000+i, (g*i*37)%20000)
-						answer, err := caller.Call(ctx, addressOf(server), KindForward, uint32(g%3), req)
-						if err != nil || !bytes.Equal(answer, append([]byte("n2:"), req...)) {
-							t.Errorf("call %d of caller %d: %d bytes, %v", i, g, len(answer), err)
-							return
+			vtime.Test(t, func(t *testing.T) {
+				server, caller := serving(t, KindForward, echo, change, simulated())
+				ctx := short(t)
+				var callers sync.WaitGroup
+				for g := range 64 {
+					callers.Go(func() {
+						for i := range 50 {
+							req := payload(g*1000+i, (g*i*37)%20000)
+							answer, err := caller.Call(ctx, addressOf(server), KindForward, uint32(g%3), req)
+							if err != nil || !bytes.Equal(answer, append([]byte("n2:"), req...)) {
+								t.Errorf("call %d of caller %d: %d bytes, %v", i, g, len(answer), err)
+								return
+							}
 						}
-					}
-				})
-			}
-			callers.Wait()
-			if n := caller.connections(); n != 3 {
-				t.Errorf("%d connections for 3 groups", n)
-			}
+					})
+				}
+				callers.Wait()
+				if n := caller.connections(); n != 3 {
+					t.Errorf("%d connections for 3 groups", n)
+				}
+			})
 		})
 	}
 }
@@ -73,30 +75,32 @@ func (p *Peer) connections() int {
 }
 
 func TestMessagesUpToTheLimitPass(t *testing.T) {
-	const limit = 9 << 20 // more than an outbox holds
-	server, caller := serving(t, KindForward, func(_ context.Context, _ Hello, req []byte) ([]byte, error) {
-		if len(req) == 0 {
-			return make([]byte, limit+1), nil
-		}
-		return req, nil
-	}, func(cfg *PeerConfig) { cfg.MaxMessageBytes = limit })
-	var callers sync.WaitGroup
-	for range 4 {
-		callers.Go(func() {
-			req := payload(1, limit)
-			if answer, err := caller.Call(short(t), addressOf(server), KindForward, 0, req); err != nil || !bytes.Equal(answer, req) {
-				t.Errorf("a message of the largest size: %d bytes, %v", len(answer), err)
+	vtime.Test(t, func(t *testing.T) {
+		const limit = 9 << 20 // more than an outbox holds
+		server, caller := serving(t, KindForward, func(_ context.Context, _ Hello, req []byte) ([]byte, error) {
+			if len(req) == 0 {
+				return make([]byte, limit+1), nil
 			}
-		})
-	}
-	callers.Wait()
-	if _, err := caller.Call(short(t), addressOf(server), KindForward, 0, make([]byte, limit+1)); !errors.Is(err, ErrNotSent) {
-		t.Errorf("a request above the limit: %v, want ErrNotSent", err)
-	}
-	_, err := caller.Call(short(t), addressOf(server), KindForward, 0, nil)
-	if !unknown(err) || !strings.Contains(err.Error(), "at most") {
-		t.Errorf("an answer above the limit: %v, want an unknown outcome", err)
-	}
+			return req, nil
+		}, func(cfg *PeerConfig) { cfg.MaxMessageBytes = limit }, simulated())
+		var callers sync.WaitGroup
+		for range 4 {
+			callers.Go(func() {
+				req := payload(1, limit)
+				if answer, err := caller.Call(short(t), addressOf(server), KindForward, 0, req); err != nil || !bytes.Equal(answer, req) {
+					t.Errorf("a message of the largest size: %d bytes, %v", len(answer), err)
+				}
+			})
+		}
+		callers.Wait()
+		if _, err := caller.Call(short(t), addressOf(server), KindForward, 0, make([]byte, limit+1)); !errors.Is(err, ErrNotSent) {
+			t.Errorf("a request above the limit: %v, want ErrNotSent", err)
+		}
+		_, err := caller.Call(short(t), addressOf(server), KindForward, 0, nil)
+		if !unknown(err) || !strings.Contains(err.Error(), "at most") {
+			t.Errorf("an answer above the limit: %v, want an unknown outcome", err)
+		}
+	})
 }
 
 // unknown reports whether a call that returned err has an unknown outcome.
@@ -332,12 +336,11 @@ func BenchmarkCall(b *testing.B) {
 // and then needs a moment to answer. The caller must wait for this answer.
 func TestAnswerThatTakesAllItsTimeArrives(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
-		machine := simnet.New(1).Start(netip.MustParseAddr("127.0.0.1"))
 		server, caller := serving(t, KindForward, func(ctx context.Context, _ Hello, _ []byte) ([]byte, error) {
 			<-ctx.Done()
 			time.Sleep(50 * time.Millisecond)
 			return []byte("given up"), nil
-		}, func(cfg *PeerConfig) { cfg.Network = machine })
+		}, simulated())
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
 		if answer, err := caller.Call(ctx, addressOf(server), KindForward, 0, nil); string(answer) != "given up" {

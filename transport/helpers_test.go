@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/netip"
 	"runtime"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/raftcask/raftcask/internal/rig"
+	"github.com/raftcask/raftcask/internal/sys/network/simnet"
 )
 
 const testCluster = "cluster-1"
@@ -62,6 +64,12 @@ func serving(t testing.TB, kind Kind, handler Handler, change ...func(*PeerConfi
 	return server, newPeer(t, "n2", change...)
 }
 
+// simulated puts peers on one machine of a simulated network, for a test in virtual time.
+func simulated() func(*PeerConfig) {
+	machine := simnet.New(1).Start(netip.MustParseAddr("127.0.0.1"))
+	return func(cfg *PeerConfig) { cfg.Network = machine }
+}
+
 func inCluster(id string) func(*PeerConfig) {
 	return func(cfg *PeerConfig) { cfg.ClusterID = func() string { return id } }
 }
@@ -76,7 +84,7 @@ var waitFor = rig.Holds
 
 func short(t testing.TB) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), rig.TestTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/rig/seedtest"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // runIn runs a command in a database.
@@ -182,26 +183,28 @@ func fill(t *testing.T, p *Proposer, db, keys int) {
 }
 
 func TestFlushOfALargeDatabaseIsOneSmallEntry(t *testing.T) {
-	p, r := testProposerAt(t, nil, nil)
-	must(t, <-do(p, put(string(keyspace.Level), "2")))
-	fill(t, p, 0, 1)
-	fill(t, p, 1, mostSkipped+1)
-	wantOnlyNew := func(tx command.Tx) {
-		if got := runIn(tx, 1, "RANGE k"); got.IsErr() || len(got.Elems()[2].Elems()) != 1 {
-			t.Errorf("%T: RANGE after FLUSHDB: %.200v", tx, got)
+	vtime.Test(t, func(t *testing.T) {
+		p, r := testProposerAt(t, nil, nil)
+		must(t, <-do(p, put(string(keyspace.Level), "2")))
+		fill(t, p, 0, 1)
+		fill(t, p, 1, mostSkipped+1)
+		wantOnlyNew := func(tx command.Tx) {
+			if got := runIn(tx, 1, "RANGE k"); got.IsErr() || len(got.Elems()[2].Elems()) != 1 {
+				t.Errorf("%T: RANGE after FLUSHDB: %.200v", tx, got)
+			}
 		}
-	}
-	must(t, <-do(p, func(tx *Tx, _ int) {
-		if got := runIn(tx, 1, "FLUSHDB"); got.IsErr() || tx.entry.bytes() > 100 {
-			t.Errorf("FLUSHDB answers %v, and writes %d bytes", got, tx.entry.bytes())
+		must(t, <-do(p, func(tx *Tx, _ int) {
+			if got := runIn(tx, 1, "FLUSHDB"); got.IsErr() || tx.entry.bytes() > 100 {
+				t.Errorf("FLUSHDB answers %v, and writes %d bytes", got, tx.entry.bytes())
+			}
+			runIn(tx, 1, "SET k9999 new")
+			wantOnlyNew(tx)
+		}))
+		wantOnlyNew(NewReadTx(r.store))
+		if _, found := r.get("k0"); !found {
+			t.Error("the other database has lost its key")
 		}
-		runIn(tx, 1, "SET k9999 new")
-		wantOnlyNew(tx)
-	}))
-	wantOnlyNew(NewReadTx(r.store))
-	if _, found := r.get("k0"); !found {
-		t.Error("the other database has lost its key")
-	}
+	})
 }
 
 // A flush makes keys stale that the sweep has passed already. Its marker must stay for a new pass.
