@@ -64,10 +64,10 @@ var (
 func Main(m *testing.M, quick ...func(*testing.T)) int {
 	flag.Parse()
 	if selected := flag.Lookup("test.run").Value; testing.Short() && selected.String() == "" {
-		if len(quick) == 0 {
-			return 0
-		}
 		_ = selected.Set(patternOf(quick)) // it takes any text
+		if len(quick) == 0 {
+			return m.Run() // reports that there are no tests to run
+		}
 	}
 	code, err := run(m)
 	if err != nil {

@@ -62,7 +62,7 @@ var (
 
 func TestMain(m *testing.M) {
 	if os.Getenv("RAFTCASK_NFPM") == "" {
-		return // only make test-systemd runs these tests
+		os.Exit(m.Run()) // each test skips itself
 	}
 	var err error
 	if work, err = os.MkdirTemp("", "raftcask-systemd-"); err != nil {
@@ -82,6 +82,9 @@ type machine struct {
 
 // bootMachines boots n machines. They share the directory /shared.
 func bootMachines(t *testing.T, n int) []*machine {
+	if work == "" {
+		t.Skip("make test-systemd runs it")
+	}
 	t.Parallel()
 	if err := prepare(); err != nil {
 		t.Fatal(err)
