@@ -7,6 +7,8 @@ permissions:
 jobs:
   ci:
     uses: ./.github/workflows/ci.yml
+    with:
+      script: .ci/full
   draft:
     needs: ci
     runs-on: ubuntu-24.04
