@@ -162,3 +162,27 @@ func TestPipelineOfReadsOnFullDisksWaitsForEachConfirmation(t *testing.T) {
 		}
 	})
 }
+
+func TestLongReadHoldsNoWriteWhileItIsConfirmed(t *testing.T) {
+	for leads, want := range map[bool]error{true: nil, false: ErrNotLeader} {
+		vtime.Test(t, func(t *testing.T) {
+			p, _, asked := votingProposer(t, 0)
+			read := make(chan error, 1)
+			go func() {
+				read <- p.ProposeLong(t.Context(), Long{Limit: time.Minute, Eval: func(tx *Tx, _ int) {
+					lines("GET k")(tx)
+					tx.noteRead()
+				}})
+			}()
+			begin := <-asked
+			begin <- true
+			end := <-asked
+			must(t, offer(p, "SET k v"))
+			wantNoAnswerYet(t, read)
+			end <- leads
+			if err := <-read; !errors.Is(err, want) {
+				t.Errorf("the read got %v, want %v", err, want)
+			}
+		})
+	}
+}
