@@ -116,7 +116,7 @@ func (m *rackMachine) meanSet() time.Duration {
 	defer conn.Close()
 	replies := bufio.NewReader(conn)
 	var total time.Duration
-	for i := range time.Duration(sets) {
+	for i := range sets {
 		began := time.Now()
 		_, _ = io.WriteString(conn, "SET bystander v\r\n") // the read reports an error
 		if reply, err := rig.ReadReply(replies); reply.Line != "+OK" {
@@ -124,7 +124,7 @@ func (m *rackMachine) meanSet() time.Duration {
 		}
 		took := time.Since(began)
 		total += took
-		time.Sleep(took * i / sets) // so that the writes meet the reads at each stage
+		time.Sleep(took * time.Duration(i) / sets) // so that the writes meet the reads at each stage
 	}
 	return total / sets
 }
@@ -135,9 +135,9 @@ func (m *rackMachine) keepReading(request string, pause time.Duration) (stop fun
 	const clients = 12
 	ctx, cancel := context.WithCancel(m.rack.t.Context())
 	var readers sync.WaitGroup
-	for i := range time.Duration(clients) {
+	for i := range clients {
 		readers.Go(func() {
-			for wait.For(ctx, pause+pause*i/clients) {
+			for wait.For(ctx, pause+pause*time.Duration(i)/clients) {
 				if got := m.pipe(request); got != "v" {
 					m.rack.t.Errorf("%s: %s", request, got)
 					return
