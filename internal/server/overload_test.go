@@ -85,8 +85,9 @@ func (r *rack) narrowLinks(trip time.Duration, bytesPerSecond int) {
 	time.Sleep(5 * time.Second)
 }
 
+// This test is not parallel. A follower's window opens slowly, so its first writes come near their
+// limit, and the order in which goroutines run can decide whether they meet it.
 func TestBulkWritersOnASlowLinkSlowOnlyThemselves(t *testing.T) {
-	t.Parallel()
 	const (
 		linkBytes = 625_000 // a second
 		length    = 20 * time.Second
