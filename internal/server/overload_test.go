@@ -85,8 +85,8 @@ func (r *rack) narrowLinks(trip time.Duration, bytesPerSecond int) {
 	time.Sleep(5 * time.Second)
 }
 
-// This test is not parallel. A follower's window opens slowly, so its first writes come near their
-// limit, and the order in which goroutines run can decide whether they meet it.
+// This test is not parallel: a follower's first writes come near their time limit, and the outcome
+// varies from run to run.
 func TestBulkWritersOnASlowLinkSlowOnlyThemselves(t *testing.T) {
 	const (
 		linkBytes = 625_000 // a second
