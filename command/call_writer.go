@@ -16,6 +16,7 @@ func (c Call) WrittenBy(writer uint64) Call {
 func (c *Call) runAsWriter(tx WholeTx, scripts Interpreter) Reply {
 	tx.SetWriter(c.writer)
 	defer tx.SetWriter(0)
-	inner := c.WrittenBy(0)
+	inner := *c
+	inner.writer = 0 // WrittenBy would leave that of a read, such as the probe of a waiting pop
 	return inner.Run(tx, scripts)
 }
