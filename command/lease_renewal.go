@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/data/delivery"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
 )
@@ -32,6 +33,8 @@ func (c *Call) renews() bool {
 	switch args := c.Args; c.Spec.Name {
 	case "lease|renew":
 		return true
+	case delivery.Command:
+		return string(args[1]) != delivery.Return
 	case "etcd|write":
 		return len(args[2]) <= maxRenewalBytes && mvcc.VerbOf(args[2]) == mvcc.Renew
 	case "set":

@@ -114,7 +114,7 @@ func (c *session) connection(r dispatch.Request) {
 		c.client.Monitor(r, c.conn.push)
 		c.reply(command.OK())
 	case "quit":
-		c.quit = true
+		c.quit, c.saidQuit = true, true
 		c.reply(command.OK())
 	}
 }

@@ -27,6 +27,7 @@ func (c *session) sleep(woken <-chan struct{}, deadline time.Time) (listened boo
 		_, err = c.tell()
 	}
 	if err != nil && !errors.Is(err, errClosing) {
+		c.endDeliveries(err)
 		c.hangUp()
 	}
 	return true

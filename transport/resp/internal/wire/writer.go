@@ -49,16 +49,18 @@ type Writer struct {
 	sent     *atomic.Uint64 // bytes flushed, of all connections
 
 	// Rendered and not flushed yet; owned by the session. buf[:sealed] is already in parts.
-	buf    []byte
-	sealed int
-	parts  [][]byte
-	ready  int  // bytes in parts
-	Waited bool // a flush has waited for the client to read; the caller resets this
+	buf     []byte
+	sealed  int
+	parts   [][]byte
+	flushed int64 // bytes before those in parts
+	ready   int   // bytes in parts
+	Waited  bool  // a flush has waited for the client to read; the caller resets this
 
 	mu       sync.Mutex // guards the fields below
 	changed  sync.Cond
 	queue    [][]byte
-	queued   int // bytes in queue, and those that the drainer is writing
+	queued   int   // bytes in queue, and those that the drainer is writing
+	written  int64 // bytes that the connection has taken
 	draining bool
 	finished bool      // Finish was called
 	lastSign time.Time // of the client's life, while draining
@@ -97,6 +99,7 @@ func (w *Writer) Flush() error {
 		return w.failure()
 	}
 	w.sent.Add(uint64(w.ready))
+	w.flushed += int64(w.ready)
 	if n := w.offer(); n < w.ready {
 		return w.enqueue(n)
 	}
@@ -115,6 +118,7 @@ func (w *Writer) offer() (n int) {
 	if err := w.raw.Write(w.once); err != nil {
 		w.err = err
 	}
+	w.written += int64(w.offered)
 	return w.offered
 }
 
@@ -257,6 +261,7 @@ func (w *Writer) writeParts(parts [][]byte) error {
 			part = part[n:]
 			w.mu.Lock()
 			w.queued, w.lastSign = w.queued-n, time.Now()
+			w.written += int64(n)
 			w.memory.Take(-int64(n))
 			w.changed.Broadcast()
 			w.mu.Unlock()
@@ -287,6 +292,16 @@ func (w *Writer) Pending() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.queued
+}
+
+// Rendered returns the bytes of all replies so far. Only the session may call it.
+func (w *Writer) Rendered() int64 { return w.flushed + int64(w.ready+len(w.buf)-w.sealed) }
+
+// Written returns how many of these bytes the connection has taken.
+func (w *Writer) Written() int64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.written
 }
 
 func (w *Writer) failure() error {

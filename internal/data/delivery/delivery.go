@@ -1,0 +1,188 @@
+// Package delivery has the forms in which a popped job is kept until its worker has it. Package
+// redeliver decides what becomes of each job, and package command carries that out.
+//
+//	key      keyspace.Deliveries id
+//	value    right(1) expiry(varint) len list { len element }*
+//	renewal  an empty record under the key and "+"; its version tells when it was written
+//	id       database(1) counter(8) random(6)
+//	pop      id len { id }* { len list }*     on its way to the leader; see Pop
+//
+// All of these need feature level 7.
+package delivery
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+)
+
+// Command is the name of the write with which nodes end and renew deliveries. Clients cannot send
+// it. Each form skips a record that is gone, so it may be repeated, and may arrive late.
+const Command = "delivery"
+
+// The forms of Command. Each has two further arguments.
+const (
+	// Report has the ids of the deliveries that are confirmed, and of those that are renewed.
+	Report = "report"
+	// Probe only makes a log entry. It waits wherever a Report would wait.
+	Probe = "probe"
+	// Return has an id, and the latest version of its two records as a decimal number. Unless the
+	// delivery was renewed since, it pushes the elements back, and answers the list and their number.
+	Return = "return"
+)
+
+var errMalformed = errors.New("a delivery is malformed")
+
+const idBytes = 15
+
+// ID names one attempt of a pop.
+type ID [idBytes]byte
+
+// NewID returns the id for a node's counter and its random number.
+func NewID(db int, counter uint64, random [6]byte) (id ID) {
+	id[0] = byte(db)
+	binary.BigEndian.PutUint64(id[1:], counter)
+	copy(id[9:], random[:])
+	return id
+}
+
+// DB returns the database of the list.
+func (id ID) DB() int { return int(id[0]) }
+
+// Key returns the key of the Record.
+func (id ID) Key() []byte { return id.RenewalKey()[:len(keyspace.Deliveries)+idBytes] }
+
+// RenewalKey returns the key of the empty record that a node rewrites while a delivery takes long.
+func (id ID) RenewalKey() []byte {
+	key := make([]byte, 0, len(keyspace.Deliveries)+idBytes+1)
+	return append(append(append(key, keyspace.Deliveries...), id[:]...), '+')
+}
+
+// IDOf is the inverse of Key and RenewalKey. It returns false for any other key.
+func IDOf(key []byte) (id ID, renewal, ok bool) {
+	rest, ok := bytes.CutPrefix(key, []byte(keyspace.Deliveries))
+	if !ok || len(rest) < idBytes || rest[0] >= keyspace.Databases {
+		return id, false, false
+	}
+	return ID(rest), len(rest) > idBytes, true
+}
+
+// JoinIDs returns ids as one argument.
+func JoinIDs(ids ...ID) []byte {
+	joined := make([]byte, 0, len(ids)*idBytes)
+	for i := range ids {
+		joined = append(joined, ids[i][:]...)
+	}
+	return joined
+}
+
+// ParseIDs is the inverse of JoinIDs.
+func ParseIDs(b []byte) (ids []ID, err error) {
+	for ; len(b) > 0; b = b[idBytes:] {
+		if len(b) < idBytes || b[0] >= keyspace.Databases {
+			return nil, errMalformed
+		}
+		ids = append(ids, ID(b))
+	}
+	return ids, nil
+}
+
+// Record has what one pop has taken.
+type Record struct {
+	List     []byte   // the key, without its database
+	Right    bool     // the elements are from the tail
+	ExpireAt int64    // of the list, in ms of the cluster's clock; 0 means never
+	Elements [][]byte // in the order in which they were popped
+}
+
+// Encode returns the stored form.
+func (r *Record) Encode() []byte {
+	size := 16 + len(r.List)
+	for _, element := range r.Elements {
+		size += len(element) + 2
+	}
+	b := make([]byte, 1, size)
+	if r.Right {
+		b[0] = 1
+	}
+	b = binary.AppendVarint(b, r.ExpireAt)
+	return appendStrings(appendStrings(b, r.List), r.Elements...)
+}
+
+// ParseRecord is the inverse of Encode. The result refers to parts of b.
+func ParseRecord(b []byte) (Record, error) {
+	if len(b) == 0 || b[0] > 1 {
+		return Record{}, errMalformed
+	}
+	expireAt, n := binary.Varint(b[1:])
+	if n <= 0 {
+		return Record{}, errMalformed
+	}
+	parts, ok := parseStrings(b[1+n:])
+	if !ok || len(parts) < 2 {
+		return Record{}, errMalformed
+	}
+	return Record{List: parts[0], Right: b[0] == 1, ExpireAt: expireAt, Elements: parts[1:]}, nil
+}
+
+// Pop travels with a command whose elements the leader must keep.
+type Pop struct {
+	ID        ID
+	Confirmed []ID     // earlier deliveries, whose records the same entry deletes
+	Except    [][]byte // the command's lists that match no pattern
+}
+
+// Append appends the form in which a node forwards p.
+func (p *Pop) Append(dst []byte) []byte {
+	dst = appendStrings(append(dst, p.ID[:]...), JoinIDs(p.Confirmed...))
+	return appendStrings(dst, p.Except...)
+}
+
+// ParsePop is the inverse of Append. The result refers to parts of b.
+func ParsePop(b []byte) (*Pop, error) {
+	if len(b) <= idBytes || b[0] >= keyspace.Databases {
+		return nil, errMalformed
+	}
+	parts, ok := parseStrings(b[idBytes:])
+	if !ok {
+		return nil, errMalformed
+	}
+	confirmed, err := ParseIDs(parts[0])
+	if err != nil {
+		return nil, err
+	}
+	return &Pop{ID: ID(b), Confirmed: confirmed, Except: parts[1:]}, nil
+}
+
+// Holder gives command.Call a Pop. It adds no exported name to that released type.
+type Holder struct{ pop *Pop }
+
+func (h *Holder) hold(p *Pop) { h.pop = p }
+
+// Attach gives a call its Pop.
+func Attach(call interface{ hold(*Pop) }, p *Pop) { call.hold(p) }
+
+// Of returns the Pop of a call, or nil.
+func Of(h Holder) *Pop { return h.pop }
+
+func appendStrings(dst []byte, parts ...[]byte) []byte {
+	for _, part := range parts {
+		dst = append(binary.AppendUvarint(dst, uint64(len(part))), part...)
+	}
+	return dst
+}
+
+func parseStrings(b []byte) (parts [][]byte, ok bool) {
+	for len(b) > 0 {
+		length, n := binary.Uvarint(b)
+		if n <= 0 || length > uint64(len(b)-n) {
+			return nil, false
+		}
+		end := n + int(length)
+		parts = append(parts, b[n:end:end])
+		b = b[end:]
+	}
+	return parts, true
+}

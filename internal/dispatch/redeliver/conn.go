@@ -1,0 +1,255 @@
+package redeliver
+
+import (
+	"context"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/delivery"
+	"github.com/raftcask/raftcask/internal/sys/wait"
+)
+
+// Conn has the deliveries of one connection. Only that connection's goroutine calls its exported
+// methods. Rendered, Flushed and Close do nothing on a nil Conn.
+type Conn struct {
+	t        *Tracker
+	addr     net.Addr
+	progress func() Progress
+
+	unrendered []*job
+	jobs       []*job // the rendered ones, in order
+	answered   int    // so many of these were sent before the client's last input
+}
+
+// NewConn returns the tracker's part for one client. Any goroutine may call progress.
+func (t *Tracker) NewConn(addr net.Addr, progress func() Progress) *Conn {
+	return &Conn{t: t, addr: addr, progress: progress}
+}
+
+// Run passes calls to run, and gives each covered pop a delivery. The cluster must have feature
+// level 7.
+func (c *Conn) Run(calls []command.Call, run func([]command.Call) []command.Reply) (replies []command.Reply) {
+	calls = slices.Clone(calls)
+	jobs, first := make([]*job, len(calls)), -1
+	for i := range calls {
+		if covered, others := c.t.match(&calls[i]); covered {
+			jobs[i] = c.begin(calls[i].DB, others)
+			delivery.Attach(&calls[i], &jobs[i].pop)
+			if first < 0 {
+				first = i
+			}
+		}
+	}
+	if first < 0 {
+		return run(calls)
+	}
+	carried := c.carry(&jobs[first].pop)
+	defer func() { // also after a panic, or the jobs would be renewed for ever
+		c.endCarrying(carried, first < len(replies) && !replies[first].IsErr())
+		for i, j := range jobs {
+			switch {
+			case j == nil:
+			case i < len(replies):
+				c.endPop(j, &calls[i], replies[i])
+			default:
+				c.endPop(j, &calls[i], command.Nil())
+			}
+		}
+	}()
+	return run(calls)
+}
+
+func (c *Conn) begin(db int, except [][]byte) *job {
+	t, j := c.t, &job{conn: c, reportedAt: time.Now()}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.counter++
+	j.pop = delivery.Pop{ID: delivery.NewID(db, t.counter, t.random), Except: except}
+	t.jobs = append(t.jobs, j)
+	t.work.Notify()
+	return j
+}
+
+// maxCarried keeps a pop short enough for the proposer.
+const maxCarried = 16
+
+// carry gives a pop the confirmations of the connection's earlier jobs, and returns these jobs.
+func (c *Conn) carry(pop *delivery.Pop) (carried []*job) {
+	c.t.mu.Lock()
+	defer c.t.mu.Unlock()
+	for _, j := range c.jobs[:min(len(c.jobs), maxCarried)] {
+		if j.state == delivered && !j.confirming {
+			j.confirming = true
+			carried = append(carried, j)
+			pop.Confirmed = append(pop.Confirmed, j.pop.ID)
+		}
+	}
+	return carried
+}
+
+func (c *Conn) endCarrying(carried []*job, applied bool) {
+	c.t.mu.Lock()
+	defer c.t.mu.Unlock()
+	for _, j := range carried {
+		j.endConfirmation(applied)
+	}
+	done := 0
+	for done < len(c.jobs) && c.jobs[done].state >= delivered {
+		done++
+	}
+	c.jobs = slices.Delete(c.jobs, 0, done)
+	c.answered = max(c.answered-done, 0)
+}
+
+// endPop notes the reply. A pop that has failed may have left a record, which then returns.
+func (c *Conn) endPop(j *job, call *command.Call, reply command.Reply) {
+	list, popped := Popped(call, reply)
+	if len(j.pop.Except) > 0 && !c.t.cfg.Patterns.Match(list) {
+		popped = nil
+	}
+	elements := c.t.resets.identify(call.DB, list, popped)
+	c.t.mu.Lock()
+	defer c.t.mu.Unlock()
+	if len(elements) == 0 {
+		j.state = over
+		return
+	}
+	c.t.resets.recall(elements)
+	j.list, j.elements = string(list), elements
+	c.unrendered = append(c.unrendered, j)
+}
+
+// Rendered notes that the replies to all pops so far end before a position.
+func (c *Conn) Rendered(position int64) {
+	if c == nil || len(c.unrendered) == 0 {
+		return
+	}
+	now := time.Now()
+	c.t.mu.Lock()
+	defer c.t.mu.Unlock()
+	for _, j := range c.unrendered {
+		j.state, j.end, j.observedAt, j.movedAt = rendered, position, now, now
+	}
+	c.jobs = append(c.jobs, c.unrendered...)
+	c.unrendered = slices.Delete(c.unrendered, 0, len(c.unrendered))
+}
+
+// Flushed notes that all input is answered, so the next command comes after the replies so far. A
+// pop that was in a pipeline with an earlier one does not show that the client has read anything.
+func (c *Conn) Flushed() {
+	if c != nil {
+		c.answered = len(c.jobs)
+	}
+}
+
+// Next notes that the client asks for its next job.
+func (c *Conn) Next() {
+	jobs := c.jobs[:c.answered]
+	if len(jobs) == 0 {
+		return
+	}
+	c.answered = 0
+	c.t.mu.Lock()
+	for _, j := range jobs {
+		j.followed = true
+	}
+	c.t.mu.Unlock()
+	c.observe(jobs)
+}
+
+func (c *Conn) observe(jobs []*job) {
+	p := c.progress()
+	c.t.mu.Lock()
+	defer c.t.mu.Unlock()
+	now := time.Now()
+	for _, j := range jobs {
+		if j.state == rendered {
+			j.observe(p, now)
+		}
+	}
+}
+
+// End says how a connection has ended.
+type End uint8
+
+// The ends of a connection.
+const (
+	Failed End = iota // the node has given it up, and the client may drop its job
+	Closed            // the client has closed its side, or the node has sent its last reply
+	Quit              // the client has sent QUIT
+	Reset             // a read has met a reset
+)
+
+// closeTime limits how long a connection that has ended stays open for its last replies.
+const closeTime = 30 * time.Second
+
+// Close must be called before the socket is closed. After an orderly end it waits for a moment,
+// because a client that has left a reply unread follows up with a reset.
+func (c *Conn) Close(ctx context.Context, end End) {
+	if c == nil || len(c.jobs)+len(c.unrendered) == 0 {
+		return
+	}
+	began := time.Now()
+	c.observe(c.jobs)
+	if end == Quit { // the client has read these replies, even if it resets the connection now
+		c.accept(c.jobs[:c.answered], began, true)
+	}
+	for (end == Closed || end == Quit) && c.underway() && time.Since(began) < closeTime && ctx.Err() == nil {
+		wait.For(ctx, tick)
+		c.observe(c.jobs)
+		c.accept(c.jobs, began, false)
+	}
+	c.abandon(end)
+}
+
+// accept counts the jobs that have arrived as delivered, because their client has left at a time.
+func (c *Conn) accept(jobs []*job, left time.Time, evenBroken bool) {
+	c.t.mu.Lock()
+	defer c.t.mu.Unlock()
+	for _, j := range jobs {
+		switch {
+		case j.state != rendered, !j.arrived(), j.broken() && !evenBroken:
+		case left.Sub(j.arrivedAt) < doubtTime:
+			j.state = delivered
+		default:
+			j.state = over
+		}
+	}
+}
+
+func (c *Conn) underway() bool {
+	c.t.mu.Lock()
+	defer c.t.mu.Unlock()
+	now := time.Now()
+	return slices.ContainsFunc(c.jobs, func(j *job) bool { return j.state == rendered && j.alive(now) })
+}
+
+// abandon leaves the jobs that are not delivered to return.
+func (c *Conn) abandon(end End) {
+	var returning, givenUp *job
+	c.t.mu.Lock()
+	for _, j := range slices.Concat(c.jobs, c.unrendered) {
+		switch {
+		case j.state >= delivered:
+		case !j.resetAfterReply(end):
+			j.state = over
+		case exhausted(j.elements):
+			j.state, givenUp = delivered, j
+			c.t.givenUp.Add(uint64(len(j.elements)))
+		default:
+			j.state, returning = over, j
+			c.t.resets.note(j.elements)
+		}
+	}
+	c.t.mu.Unlock()
+	c.jobs, c.unrendered, c.answered = nil, nil, 0
+	if returning != nil {
+		c.t.cfg.Log.Info("a client has reset its connection just after a pop, so the job returns to its queue", "queue", returning.list, "client", c.addr)
+	}
+	if givenUp != nil {
+		c.t.cfg.Log.Warn("each pop of a job was followed by a reset, so the job now counts as delivered: let the client keep its connection, or send QUIT",
+			"queue", givenUp.list, "client", c.addr, "pops", maxResets)
+	}
+}

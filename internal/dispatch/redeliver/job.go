@@ -1,0 +1,103 @@
+package redeliver
+
+import (
+	"time"
+
+	"github.com/raftcask/raftcask/internal/data/delivery"
+)
+
+const (
+	// startTime is how long a library may need from the reply until it has begun the job.
+	startTime = time.Second
+	// longestTick is the most that counts of the time between two looks. The node may have been frozen.
+	longestTick = 250 * time.Millisecond
+	// doubtTime: if a job is not confirmed this long after its arrival, the cluster has not worked.
+	// A client that leaves then may have timed out, and dropped the job.
+	doubtTime = 4 * time.Second
+	// stallTime is how long a node renews a reply that makes no progress.
+	stallTime = 3 * time.Second
+	// maxUnreadBytes is how far a living client may stay behind for longer than that. A busy worker
+	// reads its next job late, but a stuck one must not keep any amount of work from the others.
+	maxUnreadBytes = 1 << 20
+)
+
+// Progress says how far the replies of a connection have come. Positions count their bytes.
+type Progress struct {
+	Written int64 // the kernel has taken the bytes before this position
+	Acked   int64 // the client has those before this one, and perhaps more
+	Silent  bool  // the client's machine owes an acknowledgement
+	Reset   bool  // the client's side has broken the connection
+	Closed  bool  // this node has closed it
+}
+
+type state uint8
+
+const (
+	popping   state = iota // the pop runs, or its reply waits for those of other commands
+	rendered               // the reply is on its way, or the client may still drop the job
+	delivered              // the leader must be told, whatever happens to the connection
+	over                   // the record is deleted, or is left to return
+)
+
+// job is one delivery. Tracker.mu guards the fields from state on.
+type job struct {
+	pop  delivery.Pop
+	conn *Conn
+
+	state      state
+	list       string
+	elements   []element
+	confirming bool      // a pop or a report has the confirmation
+	reportedAt time.Time // when the leader was last told of the job
+
+	end        int64 // the reply ends at this position, or earlier
+	last       Progress
+	observedAt time.Time
+	movedAt    time.Time     // when the reply was last seen on its way
+	arrivedAt  time.Time     // zero until then
+	held       time.Duration // since then, while the cluster has worked
+	followed   bool          // the client has gone on
+}
+
+func (j *job) arrived() bool { return !j.arrivedAt.IsZero() }
+func (j *job) broken() bool  { return j.last.Reset || j.last.Closed }
+
+// observe takes in the progress of a rendered reply.
+func (j *job) observe(p Progress, now time.Time) {
+	switch {
+	case j.arrived():
+		j.held += min(now.Sub(j.observedAt), longestTick)
+	case p.Closed:
+	case p.Acked >= j.end:
+		j.arrivedAt = j.observedAt
+	case p.Acked != j.last.Acked, !p.Silent && j.end-p.Acked <= maxUnreadBytes:
+		j.movedAt = now
+	}
+	p.Reset = p.Reset || j.last.Reset // a socket may report it only once
+	j.last, j.observedAt = p, now
+	if j.arrived() && j.followed && !j.broken() {
+		j.state = delivered
+	}
+}
+
+// confirmable reports whether the record can be deleted.
+func (j *job) confirmable() bool {
+	return j.state == delivered || j.state == rendered && j.held >= startTime && !j.broken()
+}
+
+// alive reports whether the job must not return yet.
+func (j *job) alive(now time.Time) bool {
+	if j.state != rendered {
+		return j.state != over
+	}
+	return !j.broken() && (j.arrived() || now.Sub(j.movedAt) < stallTime)
+}
+
+// endConfirmation notes the outcome. After a failure, startTime begins again, because the commands
+// with which the library begins the job have probably failed too.
+func (j *job) endConfirmation(applied bool) {
+	j.confirming, j.held = false, 0
+	if applied {
+		j.state, j.elements = over, nil
+	}
+}

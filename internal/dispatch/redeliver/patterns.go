@@ -1,0 +1,109 @@
+package redeliver
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"unicode"
+
+	"github.com/raftcask/raftcask/command/glob"
+)
+
+// The limits of --redeliver. Each pop is matched against all patterns.
+const (
+	MaxPatterns     = 64
+	MaxPatternBytes = 256
+)
+
+// Patterns says which lists are job queues, in any database. The zero value matches none.
+type Patterns struct {
+	texts []string   // sorted
+	globs *sync.Pool // of *[]*glob.Pattern, which only one goroutine may use at a time
+}
+
+// ParsePatterns reads patterns in the syntax of KEYS, separated by commas. It refuses what KEYS
+// would take literally although it is probably a mistake, because nothing would be protected.
+func ParsePatterns(text string) (p Patterns, err error) {
+	for part := range strings.SplitSeq(text, ",") {
+		if part = strings.TrimSpace(part); part != "" {
+			p.texts = append(p.texts, part)
+		}
+	}
+	slices.Sort(p.texts)
+	p.texts = slices.Compact(p.texts)
+	if len(p.texts) > MaxPatterns {
+		return Patterns{}, fmt.Errorf("has %d patterns, the limit is %d", len(p.texts), MaxPatterns)
+	}
+	for _, pattern := range p.texts {
+		if len(pattern) > MaxPatternBytes {
+			return Patterns{}, fmt.Errorf("has a pattern of %d bytes, the limit is %d", len(pattern), MaxPatternBytes)
+		}
+		if err := checkPattern(pattern); err != nil {
+			return Patterns{}, fmt.Errorf("has the pattern %q, %w", pattern, err)
+		}
+	}
+	if !p.Empty() {
+		p.globs = &sync.Pool{New: p.compile}
+	}
+	return p, nil
+}
+
+func (p Patterns) compile() any {
+	globs := make([]*glob.Pattern, len(p.texts))
+	for i, text := range p.texts {
+		globs[i], _ = glob.New([]byte(text)) // MaxPatternBytes is within its limit
+	}
+	return &globs
+}
+
+func checkPattern(pattern string) error {
+	if strings.HasPrefix(pattern, "--") || slices.Contains([]string{"true", "false", "yes", "no", "on", "off"}, strings.ToLower(pattern)) {
+		return errors.New("but needs the names of lists, such as queue:*")
+	}
+	escaped, inClass, braces := false, false, 0
+	for _, c := range pattern {
+		switch {
+		case escaped:
+			escaped = false
+		case c == '\\':
+			escaped = true
+		case inClass:
+			inClass = c != ']'
+		case c == '[':
+			inClass = true
+		case c == '{':
+			braces++
+		case c == '}':
+			braces--
+		case c == ' ', c == ';', !unicode.IsPrint(c), unicode.Is(unicode.Quotation_Mark, c):
+			return fmt.Errorf("which contains %q: separate patterns by commas, and write ? for such a character in a name", c)
+		}
+	}
+	switch {
+	case escaped:
+		return errors.New("which ends with a backslash: write ? for a comma in a name")
+	case inClass:
+		return errors.New("whose [ is not closed")
+	case braces != 0:
+		return errors.New("whose braces are not paired: write each name in full, or a backslash before a single brace")
+	}
+	return nil
+}
+
+// Match reports whether a list is a job queue.
+func (p Patterns) Match(key []byte) bool {
+	if p.Empty() {
+		return false
+	}
+	globs, _ := p.globs.Get().(*[]*glob.Pattern)
+	defer p.globs.Put(globs)
+	return slices.ContainsFunc(*globs, func(g *glob.Pattern) bool { return g.Match(key) })
+}
+
+// Empty reports whether there are no patterns.
+func (p Patterns) Empty() bool { return len(p.texts) == 0 }
+
+// String returns the same text for the same patterns, whatever their order was.
+func (p Patterns) String() string { return strings.Join(p.texts, ",") }

@@ -1,0 +1,265 @@
+// Package redeliver makes the plain pops of lists at-least-once (--redeliver).
+//
+//	conn := tracker.NewConn(progress)
+//	replies := conn.Run(calls, backend) // each pop keeps its elements in a hidden record
+//	conn.Rendered(position)
+//	conn.Close(ctx, Closed)
+//
+// The client's node confirms a delivery, which deletes the record, and renews it until then. The
+// leader pushes back what is neither confirmed nor renewed (sweep.go). So no failure needs
+// detecting: a dead node, a broken connection, an unknown outcome and a restored backup all leave a
+// record that grows old.
+//
+// A node confirms when the client's kernel has acknowledged the reply, and one of these holds:
+//
+//   - The client asks for its next job. Any other command is too early: RQ reads the job on the
+//     same connection, and drops it if that fails.
+//   - The connection has lasted for another second. By then a library has begun the job.
+//   - The client closes the connection, and has read everything.
+//
+// A confirmation travels with the connection's next pop. Otherwise it goes into the node's next
+// report, which overtakes other writes as the renewal of a lease does.
+package redeliver
+
+import (
+	"context"
+	"crypto/rand"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/delivery"
+	"github.com/raftcask/raftcask/internal/sys/wait"
+)
+
+const (
+	// tick is how often a node looks at its open deliveries.
+	tick = 50 * time.Millisecond
+	// renewEvery is longer than startTime, so that an ordinary job needs no renewal.
+	renewEvery = 1500 * time.Millisecond
+	// reportOverlap is the time after which a report need not wait for the answer to the last one.
+	reportOverlap = 500 * time.Millisecond
+	// maxIDs limits the deliveries that one call confirms, and those that it renews.
+	maxIDs = 256
+	// stopTime limits each of the two waits of a graceful stop.
+	stopTime = 3 * time.Second
+)
+
+// Runner runs calls, and returns the replies to at least the first one.
+type Runner func(ctx context.Context, calls []command.Call) []command.Reply
+
+// Config has what a Tracker needs of its node.
+type Config struct {
+	Patterns Patterns
+	Try      Runner // does not wait for a leader
+	Log      *slog.Logger
+}
+
+// Tracker knows the open deliveries of one node.
+type Tracker struct {
+	cfg      Config
+	random   [6]byte
+	work     wait.Signal
+	draining atomic.Bool
+	givenUp  atomic.Uint64
+
+	mu         sync.Mutex // guards the fields below, and all jobs
+	counter    uint64
+	jobs       []*job // may have some that are over
+	resets     resets
+	reports    int // that are on their way
+	reportedAt time.Time
+}
+
+// New returns a tracker. The caller must call Run.
+func New(cfg Config) *Tracker {
+	t := &Tracker{cfg: cfg, work: wait.NewSignal(), counter: uint64(time.Now().UnixMicro()), resets: newResets()}
+	_, _ = rand.Read(t.random[:]) // never fails
+	return t
+}
+
+// IsPop reports whether a call takes elements from a list, and has no receipt that would keep them.
+func IsPop(call *command.Call) bool {
+	switch call.Spec.Name {
+	case "lpop", "rpop", "lmpop", "blpop", "brpop", "blmpop":
+		return !call.IsOnce()
+	}
+	return false
+}
+
+// Popped returns the list from which a pop has taken elements, and these elements.
+func Popped(call *command.Call, reply command.Reply) (list []byte, elements [][]byte) {
+	list = call.Args[1]
+	if name := call.Spec.Name; name != "lpop" && name != "rpop" {
+		pair := reply.Elems()
+		if len(pair) != 2 {
+			return nil, nil
+		}
+		list, reply = pair[0].Bytes(), pair[1]
+	}
+	if reply.Kind() == command.KindBulk {
+		return list, [][]byte{reply.Bytes()}
+	}
+	for element := range reply.All() {
+		elements = append(elements, element.Bytes())
+	}
+	return list, elements
+}
+
+// Covers reports whether a call is a pop that names a matching list.
+func (t *Tracker) Covers(call command.Call) bool {
+	covered, _ := t.match(&call)
+	return covered
+}
+
+// match is Covers, and also returns the pop's other lists.
+func (t *Tracker) match(call *command.Call) (covered bool, others [][]byte) {
+	if !IsPop(call) {
+		return false, nil
+	}
+	for i := range call.Spec.KeysOf(call.Args) {
+		if t.cfg.Patterns.Match(call.Args[i]) {
+			covered = true
+		} else {
+			others = append(others, call.Args[i])
+		}
+	}
+	return covered, others
+}
+
+// GivenUp counts the elements that have not returned, because their clients always reset.
+func (t *Tracker) GivenUp() uint64 { return t.givenUp.Load() }
+
+// Run confirms and renews deliveries until ctx ends. It sleeps while there are none.
+func (t *Tracker) Run(ctx context.Context) {
+	var reporting sync.WaitGroup
+	defer reporting.Wait()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-t.work:
+		}
+		if !wait.For(ctx, tick) {
+			return
+		}
+		t.observe()
+		if confirmed, renewed := t.beginReport(); len(confirmed)+len(renewed) > 0 {
+			reporting.Go(func() { t.report(ctx, confirmed, renewed) })
+		}
+	}
+}
+
+// observe finds out how far the replies have come. It asks the kernel without the lock.
+func (t *Tracker) observe() {
+	t.mu.Lock()
+	t.jobs = slices.DeleteFunc(t.jobs, func(j *job) bool { return j.state == over })
+	if len(t.jobs) > 0 {
+		t.work.Notify()
+	}
+	byConn := map[*Conn][]*job{}
+	for _, j := range t.jobs {
+		if j.state == rendered {
+			byConn[j.conn] = append(byConn[j.conn], j)
+		}
+	}
+	t.mu.Unlock()
+	for c, jobs := range byConn {
+		c.observe(jobs)
+	}
+}
+
+// beginReport returns the jobs that are due. If there are any, the caller must call report.
+func (t *Tracker) beginReport() (confirmed, renewed []*job) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := time.Now()
+	if t.reports > 0 && now.Sub(t.reportedAt) < reportOverlap {
+		return nil, nil
+	}
+	for _, j := range t.jobs {
+		switch {
+		case j.confirmable() && !j.confirming:
+			j.confirming, j.reportedAt = true, now
+			confirmed = append(confirmed, j)
+		case j.alive(now) && now.Sub(j.reportedAt) >= renewEvery:
+			j.reportedAt = now
+			renewed = append(renewed, j)
+		}
+	}
+	if len(confirmed)+len(renewed) > 0 {
+		t.reports++
+		t.reportedAt = now
+	}
+	return confirmed, renewed
+}
+
+func (t *Tracker) report(ctx context.Context, confirmed, renewed []*job) {
+	var calls []command.Call
+	for some := range slices.Chunk(confirmed, maxIDs) {
+		calls = append(calls, newCall(delivery.Report, joinIDs(some), nil))
+	}
+	for some := range slices.Chunk(renewed, maxIDs) {
+		calls = append(calls, newCall(delivery.Report, nil, joinIDs(some)))
+	}
+	for len(calls) > 0 {
+		replies := t.cfg.Try(ctx, calls)
+		if slices.ContainsFunc(replies, command.Reply.IsErr) {
+			break
+		}
+		calls = calls[len(replies):]
+	}
+	applied := len(calls) == 0
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.reports--
+	for _, j := range confirmed {
+		j.endConfirmation(applied)
+	}
+	if !applied {
+		for _, j := range slices.Concat(confirmed, renewed) {
+			j.reportedAt = time.Time{}
+		}
+	}
+}
+
+func joinIDs(jobs []*job) (joined []byte) {
+	for _, j := range jobs {
+		joined = append(joined, j.pop.ID[:]...)
+	}
+	return joined
+}
+
+// newCall returns a call of delivery.Command. Only the decoder of forwarded calls knows that name.
+func newCall(form string, first, second []byte) command.Call {
+	encoded := command.AppendCalls(nil, []command.Call{{Args: [][]byte{[]byte(delivery.Command), []byte(form), first, second}}})
+	calls, err := command.ParseCalls(encoded, len(encoded))
+	if err != nil {
+		panic("BUG: " + err.Error())
+	}
+	return calls[0]
+}
+
+// Drain is for a graceful stop. It makes Draining true, and waits a few seconds for the deliveries
+// that are open.
+func (t *Tracker) Drain(ctx context.Context, slack time.Duration) {
+	t.draining.Store(true)
+	ctx, cancel := context.WithTimeout(ctx, stopTime+slack)
+	defer cancel()
+	for t.busy() && ctx.Err() == nil {
+		wait.For(ctx, tick)
+	}
+}
+
+// Draining reports whether the node must hand out no more jobs.
+func (t *Tracker) Draining() bool { return t.draining.Load() }
+
+func (t *Tracker) busy() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.jobs) > 0
+}

@@ -1,0 +1,156 @@
+package redeliver
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"log/slog"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/delivery"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/sys/wait"
+)
+
+const (
+	// returnTime is the age at which a job returns.
+	returnTime = 5 * time.Second
+	// From probeAge on, a record ages only by sweeps in which the leader has committed a write.
+	probeAge   = 2 * time.Second
+	sweepEvery = 500 * time.Millisecond
+	// walkKeys limits one walk, because commits wait meanwhile.
+	walkKeys = 2000
+)
+
+// Sweeper pushes back what nobody has confirmed. Every node runs one, whatever its patterns are.
+//
+// The age of a record counts sweeps, not time, and begins again with each renewal and each leader.
+// So a freeze, an election, slow disks and overload leave a living node the time to renew.
+type Sweeper struct {
+	Term  func() uint64 // 0 unless this node leads at feature level 7
+	Store func() command.Walker
+	Try   Runner
+	Log   *slog.Logger
+
+	returned atomic.Uint64
+	records  map[delivery.ID]record // owned by Run
+}
+
+type record struct {
+	popped, renewed uint64 // versions; without a renewal they are equal
+	age             time.Duration
+}
+
+// Returned counts the elements that this node has pushed back.
+func (s *Sweeper) Returned() uint64 { return s.returned.Load() }
+
+// Run sweeps until ctx ends.
+func (s *Sweeper) Run(ctx context.Context) {
+	var term uint64
+	for wait.Tick(ctx, sweepEvery) {
+		if now := s.Term(); now != term {
+			term, s.records = now, nil
+		}
+		if term == 0 {
+			continue
+		}
+		if overdue := s.age(ctx); s.Term() == term {
+			s.pushBack(ctx, overdue)
+		}
+	}
+}
+
+// age makes the records older, and returns those that must return. The last pop comes first, so
+// that the lists regain their order.
+func (s *Sweeper) age(ctx context.Context) (overdue []delivery.ID) {
+	records, oldest := s.list(), time.Duration(0)
+	for id, r := range records {
+		if before, seen := s.records[id]; seen && before.renewed == r.renewed {
+			r.age = before.age + sweepEvery
+			records[id] = r
+		}
+		oldest = max(oldest, r.age)
+		if r.age >= returnTime {
+			overdue = append(overdue, id)
+		}
+	}
+	if oldest >= probeAge {
+		reply := s.Try(ctx, []command.Call{newCall(delivery.Probe, nil, nil)})[0]
+		if reply.IsErr() {
+			return nil
+		}
+	}
+	s.records = records
+	slices.SortFunc(overdue, func(a, b delivery.ID) int {
+		return cmp.Or(cmp.Compare(records[b].popped, records[a].popped), bytes.Compare(b[:], a[:]))
+	})
+	return overdue
+}
+
+// list finds no records while the keys are not in order.
+func (s *Sweeper) list() map[delivery.ID]record {
+	prefix, records := []byte(keyspace.Deliveries), map[delivery.ID]record{}
+	for next := prefix; next != nil; {
+		from, walked := next, 0
+		next = nil
+		_, _, err := s.Store().Walk(prefix, from, func(key []byte, m command.Meta) command.Step {
+			walked++
+			if walked > walkKeys {
+				next = bytes.Clone(key)
+				return command.Step{Stop: true}
+			}
+			if id, _, ok := delivery.IDOf(key); ok { // a renewal follows its record
+				records[id] = record{popped: cmp.Or(records[id].popped, m.Version), renewed: m.Version}
+			}
+			return command.Step{}
+		})
+		if err != nil {
+			return nil
+		}
+	}
+	return records
+}
+
+// pushBack returns jobs to their lists. One that fails begins to age again, so that it does not
+// hold up the others.
+func (s *Sweeper) pushBack(ctx context.Context, ids []delivery.ID) {
+	for len(ids) > 0 {
+		calls := make([]command.Call, min(len(ids), maxIDs))
+		for i := range calls {
+			calls[i] = newCall(delivery.Return, ids[i][:], strconv.AppendUint(nil, s.records[ids[i]].renewed, 10))
+		}
+		replies := s.Try(ctx, calls)
+		s.count(ids, replies)
+		for i := range replies {
+			delete(s.records, ids[i])
+			if command.IsNotApplied(&replies[i]) { // the later ones were refused with it
+				return
+			}
+		}
+		ids = ids[len(replies):]
+	}
+}
+
+func (s *Sweeper) count(ids []delivery.ID, replies []command.Reply) {
+	type queue struct {
+		db   int
+		name string
+	}
+	returned := map[queue]int64{}
+	for i, reply := range replies {
+		if pair := reply.Elems(); len(pair) == 2 {
+			returned[queue{ids[i].DB(), string(pair[0].Bytes())}] += pair[1].Int()
+		}
+	}
+	for q, jobs := range returned {
+		s.returned.Add(uint64(jobs))
+		s.Log.Info("popped jobs may not have reached a worker, and are back in their queue", "queue", q.name, "db", q.db, "jobs", jobs)
+	}
+	if i := slices.IndexFunc(replies, command.Reply.IsErr); i >= 0 {
+		s.Log.Warn("popped jobs cannot return to their queue yet, and are kept", "error", replies[i].Text())
+	}
+}

@@ -1,0 +1,75 @@
+package dispatch
+
+// This file passes the pops of protected queues through package redeliver.
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/wayback"
+	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
+)
+
+// TrackDeliveries makes the client's pops at-least-once. It returns nil without --redeliver.
+func (c *Client) TrackDeliveries(progress func() redeliver.Progress) *redeliver.Conn {
+	if t := c.d.cfg.Deliveries; t != nil {
+		c.deliveries = t.NewConn(c.from.Addr, progress)
+	}
+	return c.deliveries
+}
+
+// notePop is called for each command on data when it arrives.
+func (c *Client) notePop(call *command.Call) {
+	if c.deliveries != nil && c.d.cfg.Deliveries.Covers(*call) {
+		c.deliveries.Next()
+	}
+}
+
+// tryCalls is Backend.Try.
+func (c *Client) tryCalls(ctx context.Context, calls []command.Call) (replies []command.Reply, taken bool) {
+	t := c.d.cfg.Deliveries
+	if c.deliveries == nil || !slices.ContainsFunc(calls, t.Covers) {
+		return c.d.backend.Try(ctx, calls, &c.budget)
+	}
+	switch protects, known := c.d.protectsQueues(ctx); {
+	case !known:
+		return slices.Repeat([]command.Reply{command.NoLeader()}, len(calls)), false
+	case !protects:
+		return c.d.backend.Try(ctx, calls, &c.budget)
+	case t.Draining():
+		select { // the worker would connect to this node again
+		case <-c.from.Closing:
+		case <-ctx.Done():
+		}
+		return slices.Repeat([]command.Reply{errStopping}, len(calls)), true
+	}
+	replies = c.deliveries.Run(calls, func(calls []command.Call) []command.Reply {
+		replies, taken = c.d.backend.Try(ctx, calls, &c.budget)
+		return replies
+	})
+	return replies, taken
+}
+
+// protectsQueues reports whether the cluster has the feature level, and raises it if it can. While
+// something holds the level back, the node asks the leader only once a second.
+func (d *Dispatcher) protectsQueues(ctx context.Context) (protects, known bool) {
+	if d.backend.NeedLevel(d.ended, keyspace.LevelDeliveries) == nil {
+		return true, true
+	}
+	if at := d.unprotectedAt.Load(); at != nil && time.Since(*at) < time.Second {
+		return false, true
+	}
+	ctx, cancel := context.WithTimeout(ctx, levelWait+d.slack())
+	defer cancel()
+	err := d.backend.NeedLevel(wayback.For(ctx, "--redeliver"), keyspace.LevelDeliveries)
+	if err == nil || ctx.Err() != nil {
+		return err == nil, err == nil
+	}
+	if before := d.unprotectedAt.Swap(new(time.Now())); before == nil {
+		d.cfg.Logger.Warn("the queues are not protected yet: --redeliver needs feature level 7", "reason", err)
+	}
+	return false, true
+}

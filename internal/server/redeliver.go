@@ -1,0 +1,69 @@
+package server
+
+import (
+	"context"
+	"sync"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
+	"github.com/raftcask/raftcask/internal/sys/logging"
+)
+
+// redelivery has the parts that bring popped jobs back.
+type redelivery struct {
+	tracker *redeliver.Tracker // nil without --redeliver
+	sweeper *redeliver.Sweeper
+	cancel  context.CancelFunc // nil until they run
+	running sync.WaitGroup
+}
+
+func (s *Server) openRedelivery(try redeliver.Runner) {
+	log := logging.Limit(s.log)
+	if !s.cfg.Redeliver.Empty() {
+		s.redelivery.tracker = redeliver.New(redeliver.Config{Patterns: s.cfg.Redeliver, Try: try, Log: log})
+	}
+	reached := false
+	s.redelivery.sweeper = &redeliver.Sweeper{
+		Try: try, Log: log, Store: func() command.Walker { return s.node.Load().Group().ReadTx() },
+		Term: func() uint64 {
+			group := s.node.Load().Group()
+			term := group.LeaderTerm()
+			reached = reached || term != 0 && group.Level() >= keyspace.LevelDeliveries
+			if !reached {
+				return 0
+			}
+			return term
+		},
+	}
+}
+
+func (r *redelivery) start() {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	r.cancel = func() { cancel(command.ErrGone) } // nobody needs the outcome of a last write
+	r.running.Go(func() { r.sweeper.Run(ctx) })
+	if r.tracker != nil {
+		r.running.Go(func() { r.tracker.Run(ctx) })
+	}
+}
+
+// stop must be called before the node is closed.
+func (r *redelivery) stop() {
+	if r.cancel != nil {
+		r.cancel()
+	}
+	r.running.Wait()
+}
+
+// finishDeliveries closes the ports for clients once the workers have begun their jobs, and confirms
+// the last of these. So a graceful stop returns no job that a worker has.
+func (s *Server) finishDeliveries(ctx context.Context) error {
+	tracker, group := s.redelivery.tracker, s.node.Load().Group()
+	if tracker == nil {
+		return nil
+	}
+	tracker.Drain(ctx, group.Slack())
+	err := s.closeClients()
+	tracker.Drain(ctx, group.Slack())
+	return err
+}

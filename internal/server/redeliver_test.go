@@ -1,0 +1,298 @@
+package server
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
+)
+
+// jobsAreBack is the promised time until a job has returned.
+const jobsAreBack = 10 * time.Second
+
+func protectQueues(cfg *Config) {
+	forBulk(cfg)
+	cfg.Redeliver, _ = redeliver.ParsePatterns("queue:*")
+}
+
+// leaveUnread sends commands, and closes the connection without reading the last reply.
+func (m *rackMachine) leaveUnread(lines ...string) {
+	c := m.dial(lines[:len(lines)-1]...).send(lines[len(lines)-1])
+	time.Sleep(100 * time.Millisecond)
+	_ = c.Close()
+}
+
+func (r *rack) wantList(db int, key, want string) {
+	r.t.Helper()
+	c := r.leader().dial(fmt.Sprint("SELECT ", db))
+	defer c.Close()
+	if got := c.send("LRANGE " + key + " 0 -1").next(); got != want {
+		r.t.Errorf("%s in database %d has %.80q, want %.80q", key, db, got, want)
+	}
+}
+
+func (r *rack) wantNoDeliveries() {
+	r.t.Helper()
+	prefix := []byte(keyspace.Deliveries)
+	_, _, err := r.leader().node().Group().ReadTx().Walk(prefix, prefix, func(key []byte, _ command.Meta) command.Step {
+		r.t.Errorf("the record %q is left", key)
+		return command.Step{Stop: true}
+	})
+	if err != nil {
+		r.t.Error(err)
+	}
+}
+
+func TestUnreadJobReturnsToItsPlace(t *testing.T) {
+	t.Parallel()
+	pops := []string{
+		"LPOP @", "RPOP @", "LPOP @ 2", "RPOP @ 9", "BLPOP other @ 1", "BRPOP @ 0", "LMPOP 2 other @ RIGHT COUNT 2", "BLMPOP 1 1 @ LEFT",
+		"LPOP @\r\nLPOP @", "BLPOP @ 1\r\nBLPOP @ 1\r\nBLPOP @ 1",
+	}
+	withRack(t, 3, protectQueues, func(r *rack) {
+		for db, m := range r.roles() {
+			for i, pop := range pops {
+				time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(1100 * time.Millisecond))) // between two sweeps
+				key := fmt.Sprint("queue:", i)
+				tracking := []string{"PING", "PING", "CLIENT TRACKING ON NOLOOP"}[db]
+				m.leaveUnread("HELLO 3", tracking, fmt.Sprint("SELECT ", db), "RPUSH "+key+" a b c", strings.ReplaceAll(pop, "@", key))
+			}
+		}
+		time.Sleep(jobsAreBack)
+		for db := range r.machines {
+			for i := range pops {
+				r.wantList(db, fmt.Sprint("queue:", i), "a b c")
+			}
+		}
+		r.wantNoDeliveries()
+	})
+}
+
+func TestOnlyJobsOfLivingQueuesReturn(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, protectQueues, func(r *rack) {
+		m := r.roles()[1]
+		m.leaveUnread("SELECT 1", "RPUSH queue:spared a", "LPOP queue:spared")
+		m.leaveUnread("RPUSH queue:flushed a", "LPOP queue:flushed")
+		m.do("FLUSHDB")
+		m.leaveUnread("RPUSH semaphore a", "BLPOP queue:empty semaphore 1")
+		m.leaveUnread("RPUSH queue:once a", "ONCE slot 1 LPOP queue:once")
+		m.leaveUnread("RPUSH queue:expired a", "EXPIRE queue:expired 3", "LPOP queue:expired")
+		m.leaveUnread("RPUSH queue:expiring a", "EXPIRE queue:expiring 15", "LPOP queue:expiring")
+		m.leaveUnread("RPUSH queue:retyped a", "LPOP queue:retyped")
+		m.do("SET queue:retyped text")
+		time.Sleep(jobsAreBack)
+		r.wantList(1, "queue:spared", "a")
+		r.wantList(0, "queue:expiring", "a")
+		m.dial().send("GETDEL queue:retyped").gets("text")
+		m.dial().send("BLPOP queue:retyped 10").gets("queue:retyped a")
+		time.Sleep(jobsAreBack)
+		for _, key := range []string{"queue:flushed", "semaphore", "queue:once", "queue:expired", "queue:expiring", "queue:retyped"} {
+			r.wantList(0, key, "")
+		}
+		r.wantNoDeliveries()
+		m.dial().send("delivery probe a b").gets("-ERR unknown command")
+	})
+}
+
+func TestJobThatItsClientHasDoesNotReturn(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, protectQueues, func(r *rack) {
+		m := r.roles()[1]
+		m.do("RPUSH queue:a long closed quit waits late muted")
+		m.dial("LPOP queue:a")
+		m.do("LPOP queue:a")
+		m.leaveUnread("LPOP queue:a", "QUIT")
+		m.leaveUnread("LPOP queue:a", "BLPOP results 0")
+		late := m.dial().send("LPOP queue:a")
+		time.Sleep(time.Second)
+		m.dial().send("CLIENT REPLY OFF\r\nLPOP queue:a")
+		time.Sleep(2 * jobsAreBack)
+		late.gets("late")
+		r.wantList(0, "queue:a", "")
+		r.wantNoDeliveries()
+	})
+}
+
+func TestClientThatAlwaysResetsDoesNotGetAJobForEver(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, protectQueues, func(r *rack) {
+		m := r.roles()[1]
+		m.do("RPUSH queue:a x x x x")
+		for _, want := range []string{"x x x x", "x x x x", ""} { // equal jobs have a count each
+			for range 4 {
+				m.leaveUnread("LPOP queue:a", "PING")
+			}
+			time.Sleep(jobsAreBack)
+			r.wantList(0, "queue:a", want)
+		}
+		r.wantNoDeliveries()
+		if got := m.server.Load().redelivery.tracker.GivenUp(); got != 4 || !strings.Contains(r.log.String(), "followed by a reset") {
+			r.t.Errorf("%d jobs are counted; want 4, and a warning", got)
+		}
+	})
+}
+
+func TestJobSurvivesAnyNumberOfClientsThatTimeOut(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, protectQueues, func(r *rack) {
+		r.moveApart(40 * time.Millisecond)
+		m := r.leader()
+		m.do("RPUSH queue:a x")
+		for range 4 {
+			_ = m.dial().send("LPOP queue:a").Close()
+			time.Sleep(time.Second)
+			r.wantList(0, "queue:a", "")
+			time.Sleep(jobsAreBack)
+			r.wantList(0, "queue:a", "x")
+		}
+	})
+}
+
+func TestQueuesAreNotProtectedBelowTheirLevel(t *testing.T) {
+	t.Parallel()
+	held := func(cfg *Config) {
+		protectQueues(cfg)
+		cfg.MaxLevel = keyspace.LevelDeliveries - 1
+	}
+	withRack(t, 3, held, func(r *rack) {
+		r.roles()[1].dial("RPUSH queue:a a b").send("LPOP queue:a").gets("a")
+		r.wantNoDeliveries()
+		if !strings.Contains(r.log.String(), "not protected yet") {
+			r.t.Error("no node has warned")
+		}
+		for _, m := range r.machines {
+			m.stop()
+			m.change = protectQueues
+			m.start()
+			r.awaitWhole()
+		}
+		time.Sleep(5 * time.Second)
+		unread := r.roles()[1].dial().send("LPOP queue:a")
+		r.await("the pop has run", func() bool { return r.leader().do("LLEN queue:a") == ":0" })
+		_ = unread.Close()
+		time.Sleep(jobsAreBack)
+		r.wantList(0, "queue:a", "b")
+	})
+}
+
+// popAll lets workers at a machine pop jobs during an event, and then takes what is left.
+func (r *rack) popAll(at *rackMachine, workers int, event func()) (lost, repeated int) {
+	const jobs = 600
+	push := []string{"RPUSH queue:a"}
+	for i := range jobs {
+		push = append(push, fmt.Sprint(i))
+	}
+	at.do(strings.Join(push, " "))
+	got := make(chan string, 10*jobs)
+	var working sync.WaitGroup
+	for i := range workers {
+		c := at.dial()
+		working.Go(func() {
+			defer c.Close()
+			for {
+				job, ok := strings.CutPrefix(c.send("BLPOP queue:a 20").next(), "queue:a ")
+				if !ok {
+					return
+				}
+				got <- job
+				time.Sleep(time.Duration(i*i*i) * 5 * time.Millisecond)
+			}
+		})
+	}
+	time.Sleep(300 * time.Millisecond)
+	event()
+	working.Wait()
+	leader := r.leader()
+	time.Sleep(jobsAreBack)
+	r.wantNoDeliveries()
+	all := strings.Fields(leader.dial().send("LRANGE queue:a 0 -1").next())
+	for len(got) > 0 {
+		all = append(all, <-got)
+	}
+	distinct := map[string]bool{}
+	for _, job := range all {
+		distinct[job] = true
+	}
+	return jobs - len(distinct), len(all) - len(distinct)
+}
+
+func TestFailuresLoseNoJobAndOnlyFailuresRepeatOne(t *testing.T) {
+	t.Parallel()
+	const workers = 8
+	outage := func(r *rack, machines ...*rackMachine) {
+		r.kill(machines...)
+		time.Sleep(8 * time.Second)
+		r.start(machines...)
+	}
+	for name, c := range map[string]struct {
+		at, repeats int
+		event       func(r *rack, roles []*rackMachine)
+	}{
+		"their leader dies":    {0, workers, func(r *rack, m []*rackMachine) { r.kill(m[0]) }},
+		"their follower dies":  {1, workers, func(r *rack, m []*rackMachine) { r.kill(m[1]) }},
+		"all nodes die":        {0, workers, func(r *rack, m []*rackMachine) { outage(r, m...) }},
+		"another leader dies":  {1, 0, func(r *rack, m []*rackMachine) { r.kill(m[0]) }},
+		"all other nodes die":  {1, 0, func(r *rack, m []*rackMachine) { outage(r, m[0], m[2]) }},
+		"their leader stops":   {0, 0, func(_ *rack, m []*rackMachine) { m[0].stop() }},
+		"their follower stops": {1, 0, func(_ *rack, m []*rackMachine) { m[1].stop() }},
+		"writes are paused":    {1, 0, func(_ *rack, m []*rackMachine) { m[1].do("CLIENT PAUSE 9000 WRITE") }},
+		"the links are full": {1, 0, func(r *rack, m []*rackMachine) {
+			var writing sync.WaitGroup
+			for _, from := range m {
+				for _, to := range m {
+					r.net.Limit(from.ip, to.ip, 625_000)
+				}
+			}
+			for i := range 64 {
+				writing.Go(func() { new(writer).run(m[i%2], fmt.Sprint("bulk", i), 128<<10, 0, time.Now().Add(10*time.Second)) })
+			}
+			writing.Wait()
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			withRack(t, 3, protectQueues, func(r *rack) {
+				r.moveApart(10 * time.Millisecond)
+				roles := r.roles()
+				lost, repeated := r.popAll(roles[c.at], workers, func() { c.event(r, roles) })
+				if lost != 0 || repeated > c.repeats {
+					r.t.Errorf("%d jobs are lost, and %d came again; want 0, and at most %d", lost, repeated, c.repeats)
+				}
+			})
+		})
+	}
+}
+
+func TestSlowDisksRepeatNoJob(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, protectQueues, func(r *rack) {
+		var slow atomic.Bool
+		r.kill(r.machines...)
+		for _, m := range r.machines {
+			m.hook = func(op simdisk.Op) *simdisk.Fault {
+				if op.Kind == simdisk.OpSync && strings.HasSuffix(op.Name, ".seg") && slow.Load() {
+					time.Sleep(3 * time.Second)
+				}
+				return nil
+			}
+		}
+		r.start(r.machines...)
+		r.awaitWhole()
+		lost, repeated := r.popAll(r.roles()[1], 8, func() {
+			slow.Store(true)
+			time.Sleep(30 * time.Second)
+			slow.Store(false)
+		})
+		if lost != 0 || repeated != 0 {
+			r.t.Errorf("%d jobs are lost, and %d came again", lost, repeated)
+		}
+	})
+}

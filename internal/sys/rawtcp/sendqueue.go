@@ -1,0 +1,29 @@
+package rawtcp
+
+import (
+	"net"
+	"syscall"
+)
+
+// SendQueue describes the bytes that were written to a socket, and that the other end may lack.
+type SendQueue struct {
+	Bytes  int  // not acknowledged; on a Unix socket, the memory of what is not read
+	Silent bool // the other machine owes an acknowledgement; otherwise its program does not read
+	Reset  bool // the other end has broken the connection
+}
+
+// SendQueueOf returns false if c is closed. Where the system does not tell, the queue is empty.
+func SendQueueOf(c net.Conn) (q SendQueue, open bool) {
+	switch socket := c.(type) {
+	case interface{ SendQueue() (SendQueue, bool) }: // a simulated network
+		return socket.SendQueue()
+	case syscall.Conn:
+		raw, err := socket.SyscallConn()
+		if err == nil {
+			_, local := c.(*net.UnixConn)
+			err = raw.Control(func(fd uintptr) { q = sendQueue(int(fd), local) })
+		}
+		return q, err == nil
+	}
+	return q, true
+}

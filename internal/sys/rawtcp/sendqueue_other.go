@@ -1,0 +1,5 @@
+//go:build !linux
+
+package rawtcp
+
+func sendQueue(int, bool) SendQueue { return SendQueue{} }
