@@ -37,7 +37,7 @@ func TestTourOfTheReadmeWorks(t *testing.T) {
 	t.Parallel()
 	harness.Need(t, "curl", "--version")
 	c := harness.StartCluster(t, 3)
-	awaitStatus(t, c.Nodes[0], "feature level 6")
+	awaitStatus(t, c.Nodes[0], "feature level 7")
 	out := harness.RunPage(t, "../README.md", c.Nodes...)
 	wantInOrder(t, out, "OK\nhello", "hello", "mail\t(list of 2)", "set\tconfig/color\tblue", "set\tconfig/size\tlarge")
 	if _, err := c.Nodes[1].Wait(harness.ReadyTimeout); err != nil {

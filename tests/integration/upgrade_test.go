@@ -106,7 +106,7 @@ func TestRollingUpgradeFromRelease02(t *testing.T) {
 	if reply := last.Ask("DELPREFIX", "nothing"); reply != int64(0) {
 		t.Errorf("a new command: %v", reply)
 	}
-	awaitStatus(t, last, "feature level 6")
+	awaitStatus(t, last, "feature level 7")
 	useOldFeatures(t, c)
 	load.WaitForProgress(t, 200)
 	load.StopAndCheckAll(t, c.Nodes...)
@@ -135,7 +135,7 @@ func TestOldVersionCannotEnterARaisedCluster(t *testing.T) {
 	c := harness.StartCluster(t, 3)
 	c.MustWrite("k", 20, c.Nodes...)
 	n := c.Follower()
-	awaitStatus(t, n, "feature level 6")
+	awaitStatus(t, n, "feature level 7")
 	n.Stop()
 	before := filesOf(t, n.Data)
 	n.Program = old
@@ -159,7 +159,7 @@ func TestOldVersionCannotEnterARaisedCluster(t *testing.T) {
 	newcomer.Program = old
 	c.Nodes = append(c.Nodes, newcomer) // so that it ends with the test
 	newcomer.Start()
-	newcomer.AwaitLog("has agreed to feature level 6, and this node supports only level 0")
+	newcomer.AwaitLog("has agreed to feature level 7, and this node supports only level 0")
 	if id := newcomer.ClusterIDOnDisk(); id != "" {
 		t.Errorf("the old version has joined cluster %s", id)
 	}
@@ -215,7 +215,7 @@ func TestKeyWithTheReservedPrefixStaysReadable(t *testing.T) {
 		}
 	}
 	expect("[OK 0 [] <nil> [0 []]]", append([][]string{{"FLUSHALL"}}, all...)...)
-	awaitStatus(t, n, "feature level 6")
+	awaitStatus(t, n, "feature level 7")
 	if digest := fmt.Sprint(c.Leader().Ask("RAFTCASK", "DIGEST")); !strings.Contains(digest, `"keys":0`) {
 		t.Errorf("the digest counts hidden keys: %s", digest)
 	}
