@@ -92,6 +92,7 @@ var rackSample = []string{
 	"TestNodeThatWasSetBackLosesNoWrite",
 	"TestSnapshotsOfAllVolumesComeBackWithTheNewest",
 	"TestLastCopyIsKeptAndRaisesTheAlarm",
+	"TestJobThatItsClientHasDoesNotReturn",
 }
 
 // withRack runs a test on a cluster that has its feature level, and a key "first".
