@@ -20,8 +20,11 @@ type Network interface {
 }
 
 // OrMachine returns n. If n is nil, it returns the network of this machine, whose connections use
-// keepAlive.
+// keepAlive. So do those of Sockets on this machine.
 func OrMachine(n Network, keepAlive net.KeepAliveConfig) Network {
+	if s, ok := n.(*Sockets); ok {
+		return &Sockets{s.inner, keepAlive, s.registry}
+	}
 	if n != nil {
 		return n
 	}
