@@ -55,7 +55,10 @@ func (g *Guest) Wait(ctx context.Context) error { return g.first.Wait(ctx) }
 // Stop is Server.Stop.
 func (g *Guest) Stop(ctx context.Context) error { return g.first.Stop(ctx) }
 
-// Abort ends a node that must not go on. It first closes the peer port, so that the node neither
+// CutOff closes all sockets of a node whose Stop takes too long.
+func (g *Guest) CutOff() { g.first.supervisor.cutOff() }
+
+// Abort ends a node after an error of Wait. Its sockets are closed already, so the node neither
 // votes, acknowledges nor confirms anything more, and the others see it as crashed. The rest takes
 // as long as a disk hangs. A store whose write has failed is closed without another write.
 func (g *Guest) Abort() error {
@@ -64,7 +67,6 @@ func (g *Guest) Abort() error {
 		return nil
 	}
 	s := g.current()
-	s.stopping.Store(true)
 	cutOff := make(chan error, 1)
 	go func() { cutOff <- s.peer.Close() }() // it waits for handlers, which may wait for the node's end
 	over, cancel := context.WithCancel(context.Background())

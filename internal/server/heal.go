@@ -52,7 +52,11 @@ func supervise(first *Server, cfg Config) *supervisor {
 	v.current.Store(first)
 	go func() {
 		defer close(v.done)
-		if err := v.run(ctx); ctx.Err() == nil {
+		err := v.run(ctx)
+		if err != nil {
+			v.cutOff()
+		}
+		if ctx.Err() == nil {
 			v.end <- err
 		}
 	}()
@@ -70,19 +74,13 @@ func (v *supervisor) halt() (stopped bool) {
 func (v *supervisor) run(ctx context.Context) error {
 	for {
 		s := v.current.Load()
-		why, err := s.await(ctx)
+		why := s.await(ctx)
 		if why == nil {
-			return err
+			return nil
 		}
-		served := s.clusterID()
-		if served != "" {
-			v.cfg.foundNothing() // whatever the directory has now
-		}
-		limit, cancel := context.WithTimeout(ctx, handOverTime)
-		err, v.stopped = s.stop(limit), true
-		cancel()
+		served, err := v.stopForRestart(ctx, s, why)
 		if err != nil {
-			s.log.Info("the node did not shut down cleanly before its internal restart; it restarts anyway", "error", err)
+			return err
 		}
 		if s, err = open(ctx, v.cfg, s, *why); err != nil {
 			return err
@@ -96,33 +94,50 @@ func (v *supervisor) run(ctx context.Context) error {
 	}
 }
 
+// stopForRestart stops the parts, and returns the id of the cluster that they served. It returns an
+// error instead if no restart can cure why.damage. It clears damage that needs no healing.
+func (v *supervisor) stopForRestart(ctx context.Context, s *Server, why *restart) (served string, err error) {
+	done := v.closeSocketsIfStuck(s.log)
+	defer done()
+	switch fault := datadir.FaultOf(why.damage); {
+	case why.healing != nil:
+	case s.guard.Replaced() && !s.cfg.ManualRepair && len(s.cfg.Join) > 0:
+		s.log.Warn("the data directory was replaced while the node ran; the node restarts with the new directory", "dir", s.cfg.DataDir)
+		why.damage = nil
+	case fault == "" || s.node.Load().CanHeal(fault) != nil:
+		return "", errors.New(fatalText(s.cfg.DataDir, why.damage))
+	}
+	served = s.clusterID()
+	if served != "" {
+		v.cfg.foundNothing() // whatever the directory has now
+	}
+	limit, cancel := context.WithTimeout(ctx, handOverTime)
+	defer cancel()
+	if err := s.stop(limit); err != nil {
+		s.log.Info("the node did not shut down cleanly before its internal restart; it restarts anyway", "error", err)
+	}
+	v.stopped = true
+	return served, nil
+}
+
 // foundNothing keeps a node that has been in a cluster from founding a second one.
 func (c *Config) foundNothing() { c.BootstrapExpect, c.inits = 0, false }
 
-// await returns why the node must start anew, or else what supervisor.run returns.
-func (s *Server) await(ctx context.Context) (*restart, error) {
-	var err error
+// await returns why the parts must stop. It returns nil when ctx ends, or the node is no member any
+// more.
+func (s *Server) await(ctx context.Context) *restart {
 	select {
 	case <-ctx.Done():
-		return nil, nil
 	case <-s.left:
 		s.log.Info("the node has left its cluster")
 		wait.For(ctx, leftLinger)
-		return nil, nil
 	case <-s.removed:
-		return nil, nil
 	case healing := <-s.heal:
-		return &restart{healing: &healing}, nil
-	case err = <-s.fatal:
+		return &restart{healing: &healing}
+	case err := <-s.fatal:
+		return &restart{damage: err}
 	}
-	switch fault := datadir.FaultOf(err); {
-	case s.guard.Replaced() && !s.cfg.ManualRepair && len(s.cfg.Join) > 0:
-		s.log.Warn("the data directory was replaced while the node ran; the node restarts with the new directory", "dir", s.cfg.DataDir)
-		return &restart{}, nil
-	case fault != "" && s.node.Load().CanHeal(fault) == nil:
-		return &restart{damage: err}, nil
-	}
-	return nil, errors.New(fatalText(s.cfg.DataDir, err))
+	return nil
 }
 
 // watchDirectory ends the node's parts when the data directory is replaced.

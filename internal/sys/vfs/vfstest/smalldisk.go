@@ -3,10 +3,12 @@
 package vfstest
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -60,6 +62,24 @@ func (v *Volume) Remount() {
 	v.t.Helper()
 	v.unmount()
 	v.mount()
+}
+
+// Freeze makes each write to the volume hang in the kernel, until thaw is called or the test ends.
+// Another process thaws the volume when its input ends, so also if the test is killed.
+func (v *Volume) Freeze() (thaw func()) {
+	v.t.Helper()
+	thawer := exec.Command("sh", "-c", `trap "" INT TERM HUP; cat; fsfreeze --unfreeze "$0"`, v.Root)
+	input, err := thawer.StdinPipe()
+	v.must(err)
+	v.must(thawer.Start())
+	thaw = sync.OnceFunc(func() {
+		if err := errors.Join(input.Close(), thawer.Wait()); err != nil {
+			v.t.Errorf("thaw %s: %v", v.Root, err)
+		}
+	})
+	v.t.Cleanup(thaw)
+	v.run("fsfreeze", "--freeze", v.Root)
+	return thaw
 }
 
 // mount takes a new loop device. A mount namespace that began meanwhile may keep the last one, with

@@ -1,0 +1,81 @@
+package node
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/internal/rig"
+)
+
+// Write makes the disk the home of the program's log.
+func (d *disk) Write(line []byte) (int, error) {
+	if d.hangs.Load() {
+		<-d.answers
+	}
+	return len(line), nil
+}
+
+func TestNodeWhoseDiskAndLogHangReleasesItsClients(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a disk may hang for 10 s")
+	}
+	t.Parallel()
+	for cause, end := range map[string]func(*testing.T, *Node) error{
+		"the disk does not answer": func(t *testing.T, n *Node) error {
+			_ = n.Client().Set(patient(t), "doubtful", nil) // it ends the node
+			return n.Wait(patient(t))
+		},
+		"stop-timeout": func(_ *testing.T, n *Node) error { return n.Close() },
+	} {
+		t.Run(cause, func(t *testing.T) {
+			t.Parallel()
+			cfg, sick := config(t), &disk{answers: make(chan struct{})}
+			cfg.adjust, cfg.Logger, cfg.Settings["stop-timeout"] = sick.install, slog.New(slog.NewTextHandler(sick, nil)), "1s"
+			ports := []string{"resp-addr", "sentinel-addr", "http-addr", "etcd-addr", "peer-addr", "gossip-addr"}
+			for _, port := range ports {
+				cfg.Settings[port] = rig.FreeAddr(t)
+			}
+			n := start(t, cfg)
+			wantCount(t, n, 1)
+			subscriber, err := net.Dial("tcp", n.Addr("resp-addr"))
+			must(t, err)
+			defer subscriber.Close()
+			must(t, subscriber.SetDeadline(time.Now().Add(time.Minute)))
+			fmt.Fprint(subscriber, "SUBSCRIBE news\r\n")
+			_, err = rig.ReadReply(bufio.NewReader(subscriber))
+			must(t, err)
+			popped := make(chan error, 1)
+			go func() {
+				_, err := n.Client().Do(t.Context(), "BLPOP", "jobs", 0)
+				popped <- err
+			}()
+
+			sick.hangs.Store(true)
+			defer func() {
+				close(sick.answers)
+				<-n.released
+			}()
+			wantCause(t, end(t, n), cause)
+			if _, err := io.ReadAll(subscriber); errors.Is(err, os.ErrDeadlineExceeded) {
+				t.Error("the subscriber still waits")
+			}
+			rig.Holds(t, "the program's pop returns", func() bool { return len(popped) > 0 })
+			for _, port := range ports {
+				rig.Holds(t, port+" refuses connections", func() bool {
+					conn, err := net.Dial("tcp", cfg.Settings[port])
+					if err == nil {
+						conn.Close()
+					}
+					return err != nil
+				})
+			}
+		})
+	}
+}
