@@ -161,6 +161,9 @@ type simulatedConn struct {
 	closed atomic.Bool
 }
 
+// NetConn lets rawtcp.SendQueueOf ask the connection itself.
+func (c *simulatedConn) NetConn() net.Conn { return c.Conn }
+
 func (c *simulatedConn) Close() error {
 	defer c.closed.Store(true)
 	return c.Conn.Close()

@@ -17,10 +17,12 @@ func SendQueueOf(c net.Conn) (q SendQueue, open bool) {
 	switch socket := c.(type) {
 	case interface{ SendQueue() (SendQueue, bool) }: // a simulated network
 		return socket.SendQueue()
+	case interface{ NetConn() net.Conn }:
+		return SendQueueOf(socket.NetConn())
 	case syscall.Conn:
 		raw, err := socket.SyscallConn()
 		if err == nil {
-			_, local := c.(*net.UnixConn)
+			local := c.LocalAddr().Network() == "unix"
 			err = raw.Control(func(fd uintptr) { q = sendQueue(int(fd), local) })
 		}
 		return q, err == nil
