@@ -136,7 +136,7 @@ func (k *keysFlags) bringBack(cmd *cobra.Command, c *cli.Connection, src origin,
 		}
 		return time.Now()
 	}
-	store, err := bitcask.OpenReadOnly(filepath.Join(datadir.Group(dir), "cask"), options)
+	store, err := openWithJobs(cmd, filepath.Join(datadir.Group(dir), "cask"), options)
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,89 @@
+package backup
+
+// This file returns the popped jobs that were unconfirmed at the moment of a backup (--redeliver).
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/cluster/propose"
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
+)
+
+// openWithJobs opens the temporary copy of a backup for reading, with the jobs back in their lists.
+func openWithJobs(cmd *cobra.Command, dir string, options *bitcask.Options) (*bitcask.Store, error) {
+	store, err := bitcask.OpenReadOnly(dir, options)
+	if err != nil {
+		return nil, err
+	}
+	versions := map[string]uint64{}
+	err = store.Keys([]byte(keyspace.Deliveries), func(key []byte, it bitcask.Item) error {
+		versions[string(key)] = it.Version
+		return nil
+	})
+	if err == nil && len(versions) == 0 {
+		return store, nil
+	}
+	if err := errors.Join(err, store.Close()); err != nil {
+		return nil, err
+	}
+	if err := returnJobs(cmd.Context(), dir, redeliver.ReturnAll(versions), sayTo(cmd)); err != nil {
+		return nil, fmt.Errorf("return the unconfirmed jobs to their queues: %w", err)
+	}
+	return bitcask.OpenReadOnly(dir, options)
+}
+
+// returnJobs runs the calls at the moment of the backup. A job that cannot return does not stop the
+// restore of the other keys.
+func returnJobs(ctx context.Context, dir string, calls []command.Call, say func(string, ...any)) error {
+	options := quiet(ctx)
+	options.Durability = bitcask.Never
+	options.Merge = bitcask.MergePolicy{Disabled: true, ReserveBytes: -1}
+	options.MaxValueBytes = 64 << 20 // the most that the engine allows
+	options.Now = func() time.Time { return time.UnixMilli(0) }
+	store, err := bitcask.OpenContext(ctx, dir, options)
+	if err != nil {
+		return err
+	}
+	tx := &directTx{ReadTx: propose.NewReadTx(store), store: store}
+	for _, call := range calls {
+		reply := call.Run(tx, nil)
+		if tx.err != nil {
+			break
+		}
+		if reply.IsErr() {
+			say("an unconfirmed job is left out, because its queue in the backup cannot take it: %s", reply.Text())
+		}
+	}
+	return errors.Join(tx.err, store.Close())
+}
+
+// directTx writes straight to a store that nobody else uses.
+type directTx struct {
+	*propose.ReadTx
+	store *bitcask.Store
+	err   error // of the first write that has failed
+}
+
+// HoldMoment does nothing, so that a command sees its own writes.
+func (tx *directTx) HoldMoment() {}
+
+func (tx *directTx) Write(key, value []byte, expireAt int64, kind keyspace.Kind) error {
+	var b bitcask.Batch
+	err := b.PutKind(key, value, expireAt, kind)
+	tx.err = cmp.Or(tx.err, err, tx.store.Write(&b))
+	return tx.err
+}
+
+func (tx *directTx) Delete(key []byte) error {
+	tx.err = cmp.Or(tx.err, tx.store.Delete(key))
+	return tx.err
+}
