@@ -85,9 +85,8 @@ func (r *rack) narrowLinks(trip time.Duration, bytesPerSecond int) {
 	time.Sleep(5 * time.Second)
 }
 
-// This test is not parallel: a follower's first writes come near their time limit, and the outcome
-// varies from run to run.
 func TestBulkWritersOnASlowLinkSlowOnlyThemselves(t *testing.T) {
+	t.Parallel()
 	const (
 		linkBytes = 625_000 // a second
 		length    = 20 * time.Second
@@ -116,12 +115,15 @@ func TestBulkWritersOnASlowLinkSlowOnlyThemselves(t *testing.T) {
 				all.Wait()
 
 				written, fewest, most, errs := 0, len(bulk[0].times), 0, small.errors
+				var longest time.Duration
 				for _, w := range bulk {
+					longest = max(longest, w.longest)
 					written += len(w.times) * c.bytes
 					fewest, most, errs = min(fewest, len(w.times)), max(most, len(w.times)), append(errs, w.errors...)
 				}
 				share := float64(written) / time.Since(began).Seconds() / linkBytes
 				t.Logf("a small write takes %v, at most %v; %.0f %% of the link is useful; %d to %d writes each", small.median(), slices.Max(small.times), 100*share, fewest, most)
+				t.Logf("a bulk write takes at most %v", longest)
 				if len(errs) > 0 {
 					t.Errorf("%d writes have failed, the first with %s", len(errs), errs[0])
 				}
