@@ -25,7 +25,7 @@ const electionBytes = 3 * mib / 2
 func (r *reserves) refillLogLocked() (err error) {
 	var want int64
 	if r.opts.Replicated {
-		want = 2*max(int64(r.opts.MaxValueBytes), 4*mib) + 2*mib // two of the largest writes may be in flight
+		want = r.replicaLogBytes()
 	} else if r.mergeBytes > 0 { // without a merge, deletes free nothing
 		want = r.mergeBytes/16 + 2*r.space.slack()
 	}
@@ -43,6 +43,10 @@ func (r *reserves) refillLogLocked() (err error) {
 		}
 	}
 }
+
+// replicaLogBytes returns the whole size of a replica's reserve for its log. Two of the largest
+// writes may be in flight.
+func (r *reserves) replicaLogBytes() int64 { return 2*max(int64(r.opts.MaxValueBytes), 4*mib) + 2*mib }
 
 // spendLog shrinks the log's reserve to make room for the given number of log bytes, a new segment,
 // and the manifest that names the segment. It returns false if it cannot make that room. Otherwise
@@ -104,6 +108,9 @@ func (s *Store) appendInReserve(entries []Entry, sync bool, full error) error {
 	if s.appender.hasAllocated(bytes) && s.reserves.lent.Load() { // then the entries take no room from merges
 		return s.appendLocked(entries, sync)
 	}
+	if s.appender.sparesReserve(bytes) {
+		return s.appendOnRunway(entries, sync, bytes)
+	}
 	spent := s.appender.spendReserve(bytes)
 	if !spent && (!s.opts.Replicated || bytes > s.appender.unused()) {
 		return full
@@ -141,6 +148,10 @@ func (s *Store) Fullness() Fullness {
 			}
 			s.reserves.resumeWrites()
 		}
+		if s.reserves.runwayShort.Load() && s.appender.mu.TryLock() {
+			s.appender.keepLeastRunway()
+			s.appender.mu.Unlock()
+		}
 	}
 	if !s.health.full.Load() {
 		return HasRoom
@@ -149,6 +160,44 @@ func (s *Store) Fullness() Fullness {
 		return RoomForDeletes
 	}
 	return Full
+}
+
+// ReserveUse says how much a replica on a full disk has used of the room that it keeps for its log.
+// It divides each of RoomForDeletes and Full in two.
+type ReserveUse int32
+
+const (
+	// ReserveAmple means that there is room for small entries that free nothing, such as renewals.
+	ReserveAmple ReserveUse = iota
+	// ReserveLow means that the rest is for deletes. Once the store is Full, it is for empty entries.
+	ReserveLow
+	// ReserveExhausted means that even an empty entry would take room that elections need.
+	ReserveExhausted
+)
+
+// ReserveUse refines the last result of Fullness. It is at least ReserveLow if that was Full.
+func (s *Store) ReserveUse() ReserveUse {
+	r := &s.reserves
+	if !s.health.full.Load() {
+		return ReserveAmple
+	}
+	left, whole := r.runwayLeft.Load(), s.appender.wantedRunway()
+	ample, usable := r.logAbove(r.replicaLogBytes()/2-1), r.logAbove(electionBytes/2)
+	blocked, onRunway := r.blocked.Load(), r.onRunway.Load()
+	if blocked { // the reserve may make no room, so only allocated space is certain
+		ample = ample && (onRunway || left > whole*3/4)
+		usable = usable && left > leastRunwayBytes/2
+	}
+	if blocked || onRunway {
+		usable = usable || left > whole/4
+	}
+	switch forDeletes := r.haveRoomForDeletes(); {
+	case forDeletes && ample:
+		return ReserveAmple
+	case forDeletes || usable:
+		return ReserveLow
+	}
+	return ReserveExhausted
 }
 
 // haveRoomForDeletes reports whether the log has more room than elections need.

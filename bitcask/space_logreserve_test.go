@@ -190,3 +190,27 @@ func TestQuotaThatRefusesAllocatedSpaceStopsNoNode(t *testing.T) {
 		atLimit.Store(false)
 	}
 }
+
+// Reads of expired keys need these entries.
+func TestLogWithoutARunwayKeepsRoomForEmptyEntries(t *testing.T) {
+	mem := simdisk.NewMem()
+	o := replicatedOptions(mem)
+	o.SegmentBytes = 16 * mib
+	s := mustOpen(t, o)
+	must(t, s.reserves.resize(logReserveName, electionBytes))
+	must(t, s.appender.cut(s.appender.active.Size.Load()))
+	s.reserves.logBytes, s.appender.allocated, s.appender.runway.bytes = electionBytes, s.appender.active.Size.Load(), 0
+	s.reserves.block()
+	s.reserves.runwayShort.Store(true)
+	entries := uint64(0)
+	for mem.SetLimit(mem.Used()); s.Fullness() == Full && s.ReserveUse() == ReserveLow; entries++ {
+		mem.SetLimit(mem.Used()) // another program takes all free space
+		must(t, s.Append([]Entry{dataEntry(entries+1, 1, 1, "k", "")}))
+	}
+	if entries < 3000 || !s.reserves.logAbove(electionBytes/3) {
+		t.Errorf("after %d entries, %d bytes are left for elections", entries, s.reserves.logBytes)
+	}
+	t.Logf("%d entries", entries)
+	mem.SetLimit(0)
+	must(t, s.Close())
+}

@@ -40,8 +40,10 @@ type reserves struct {
 	scarceInodes atomic.Bool // changes only under mu
 
 	// These change only under appender.mu (space_runway.go).
-	blocked     atomic.Bool // the disk has refused the log in spite of its reserve
-	runwayShort atomic.Bool // what is left of the runway is for elections
+	blocked     atomic.Bool  // the disk has refused the log in spite of its reserve
+	runwayShort atomic.Bool  // what is left of the runway is for elections
+	runwayLeft  atomic.Int64 // the allocated bytes after the last append
+	onRunway    atomic.Bool  // ordinary appends take these bytes, as after a restart on a full disk
 }
 
 // find looks at the reserves when the store is opened. If the file of the merge reserve is empty,

@@ -22,6 +22,8 @@ type runway struct {
 const (
 	// runwayBytes is twice what a leader proposes before it asks its followers about their disks.
 	runwayBytes = 4 * mib
+	// leastRunwayBytes is room for about 200 empty entries.
+	leastRunwayBytes = 16 << 10
 	// probeBytes is a block of the common file systems.
 	probeBytes = 4 << 10
 )
@@ -36,10 +38,23 @@ func (a *appender) wantedRunway() int64 {
 // unused returns how many allocated bytes follow the last frame.
 func (a *appender) unused() int64 { return a.allocated - a.active.Size.Load() }
 
+// publishRunway tells ReserveUse what is left, because that must not wait for appender.mu.
+func (a *appender) publishRunway() {
+	a.reserves.runwayLeft.Store(a.unused())
+	a.reserves.onRunway.Store(a.runway.bytes == 0)
+}
+
 // cannotGrow reports whether a replica's disk refuses a further block. The caller must not free the
 // runway then, because it might not get it back.
 func (a *appender) cannotGrow() bool {
 	return a.opts.Replicated && a.unused() > 0 && disk.IsNoSpace(a.growTo(a.allocated+probeBytes))
+}
+
+// sparesReserve reports whether a blocked log should use its runway without trying the reserve. Each
+// vain try costs 64 KiB, so a few empty entries would take the part that a restart needs.
+func (a *appender) sparesReserve(bytes int64) bool {
+	r := a.reserves
+	return a.opts.Replicated && r.blocked.Load() && !r.logAbove(electionBytes/2) && a.unused()-bytes > a.wantedRunway()/8
 }
 
 // appendOnRunway appends entries of so many bytes, for which the log's reserve has made no room.
@@ -87,6 +102,18 @@ func (a *appender) regainRunway() bool {
 	regained := a.allocated >= want && a.takesWrite()
 	a.reserves.runwayShort.Store(!regained)
 	return regained
+}
+
+// keepLeastRunway allocates room for some empty entries, at the expense of the log's reserve. A new
+// segment has no runway if another program took the space that the last one gave up.
+func (a *appender) keepLeastRunway() {
+	if !a.opts.Replicated || a.health.writable() != nil {
+		return
+	}
+	if a.unused() < min(leastRunwayBytes, a.wantedRunway()/4) && a.reserves.logAbove(electionBytes/2) {
+		a.spendReserve(reserveSlack)
+	}
+	a.publishRunway()
 }
 
 // takesWrite writes zeros over those that follow the last frame. Allocated space is no promise on a
