@@ -47,6 +47,7 @@ func (n *Node) report() nodeReport {
 		Syncs:       n.group.watch.Syncs(),
 		Quarantined: n.group.quarantine.takesPart() != nil,
 		Fullness:    n.group.store.Fullness(),
+		ReserveUse:  n.group.store.ReserveUse(),
 		Backlog:     n.group.ownBacklog(),
 		Memory:      n.group.memory.own(),
 	}

@@ -66,12 +66,13 @@ type (
 	// nodeReport is what the sender learns from both of these answers (Node.learnFrom).
 	nodeReport struct {
 		delayReport
-		Fullness    bitcask.Fullness  `json:"fullness,omitempty"`
-		Memory      MemoryLimit       `json:"memory,omitzero"`
-		Syncs       disklog.SyncTimes `json:"syncs,omitzero"`
-		Marks       *datadir.Marks    `json:"marks,omitempty"`
-		Quarantined bool              `json:"sidelined,omitempty"` // the node takes no part in any majority
-		Backlog     time.Duration     `json:"backlog,omitempty"`   // of a leader; see Group.Backlog
+		Fullness    bitcask.Fullness   `json:"fullness,omitempty"`
+		ReserveUse  bitcask.ReserveUse `json:"reserve_use,omitempty"`
+		Memory      MemoryLimit        `json:"memory,omitzero"`
+		Syncs       disklog.SyncTimes  `json:"syncs,omitzero"`
+		Marks       *datadir.Marks     `json:"marks,omitempty"`
+		Quarantined bool               `json:"sidelined,omitempty"` // the node takes no part in any majority
+		Backlog     time.Duration      `json:"backlog,omitempty"`   // of a leader; see Group.Backlog
 	}
 
 	// healthRequest asks the leader how many nodes the cluster can lose.

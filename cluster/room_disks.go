@@ -3,6 +3,7 @@ package cluster
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
@@ -27,7 +28,8 @@ const (
 
 // disks is what a leader knows about the disks of the other voters.
 type disks struct {
-	askedAt uint64 // the bytes that had been proposed when the leader asked last; only the proposer uses it
+	askedAt    uint64       // the bytes that had been proposed when the leader asked last; only the proposer uses it
+	reserveUse atomic.Int32 // a bitcask.ReserveUse: a majority has used at most this much
 
 	mu     sync.Mutex
 	asking map[string]bool
@@ -44,6 +46,11 @@ func (s awakeStore) Fullness() bitcask.Fullness {
 		s.instance.group.memory.wake.Notify()
 	}
 	return max(s.watchedStore.Fullness(), bitcask.Fullness(s.instance.fullness.Load()))
+}
+
+// ReserveUse includes the other voters, as Fullness does.
+func (s awakeStore) ReserveUse() bitcask.ReserveUse {
+	return max(s.watchedStore.ReserveUse(), bitcask.ReserveUse(s.instance.disks.reserveUse.Load()))
 }
 
 // watchDisks asks the other voters, while this node leads, whether their disks are full. If the
@@ -63,6 +70,7 @@ func (s *raftInstance) watchDisks() {
 		}
 		if !leads {
 			s.fullness.Store(int32(bitcask.HasRoom))
+			d.reserveUse.Store(int32(bitcask.ReserveAmple))
 			continue
 		}
 		s.askDisks()
@@ -139,6 +147,7 @@ func (s *raftInstance) askDisks() {
 // with room, the one that has applied most. The caller must hold disks.mu.
 func (s *raftInstance) compareDisks(others []string) (fullest bitcask.Fullness, successor string) {
 	all := []bitcask.Fullness{s.group.store.Fullness()}
+	uses := []bitcask.ReserveUse{s.group.store.ReserveUse()}
 	var latest uint64
 	for _, id := range others {
 		r, known := s.disks.last[id]
@@ -149,16 +158,22 @@ func (s *raftInstance) compareDisks(others []string) (fullest bitcask.Fullness, 
 		if r.err != nil || a.Quarantined {
 			continue
 		}
-		all = append(all, a.Fullness)
+		if a.Fullness == bitcask.Full && a.ReserveUse == bitcask.ReserveAmple { // release 0.9 does not report it
+			a.ReserveUse = bitcask.ReserveExhausted
+		}
+		all, uses = append(all, a.Fullness), append(uses, a.ReserveUse)
 		if a.Fullness == bitcask.HasRoom && a.LastIndex >= latest {
 			successor, latest = id, a.LastIndex
 		}
 	}
-	fullest = slices.Max(all)
-	for len(all) <= len(others) {
-		all = append(all, fullest) // a node that does not answer counts as the fullest one
-	}
-	slices.Sort(all)
-	s.fullness.Store(int32(all[quorumOf(len(all))-1]))
-	return fullest, successor
+	s.disks.reserveUse.Store(int32(ofMajority(uses, len(others)+1)))
+	s.fullness.Store(int32(ofMajority(all, len(others)+1)))
+	return slices.Max(all), successor
+}
+
+// ofMajority returns the lowest value that a majority of the voters does not exceed. A voter that
+// has not answered counts as the highest one.
+func ofMajority[T ~int32](answers []T, voters int) T {
+	slices.Sort(answers)
+	return answers[min(quorumOf(voters), len(answers))-1]
 }

@@ -40,10 +40,13 @@ type holding struct {
 	stops []func()
 }
 
-func withHolding(t *testing.T, test func(h *holding)) {
+func withHolding(t *testing.T, test func(h *holding), changes ...func(cfg *Config)) {
 	change := func(cfg *Config) {
 		cfg.HTTPAPI, cfg.Etcd.Bind = "open", strings.Replace(cfg.Resp.Bind, ":7379", ":11379", 1)
 		cfg.Host.Compute = func() { time.Sleep(10 * time.Millisecond) }
+		for _, change := range changes {
+			change(cfg)
+		}
 	}
 	withRack(t, 3, change, func(r *rack) {
 		ctx, cancel := context.WithCancel(r.t.Context())

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
@@ -64,17 +63,7 @@ func TestTransactionThatOnlyReadsNeedsNoEntryAndNoRoom(t *testing.T) {
 	withRack(t, 3, func(cfg *Config) { cfg.Engine.SegmentBytes = 1 << 20 }, func(r *rack) {
 		r.set("k", "v")
 		r.wantReadingTransactions("with room")
-		for _, m := range r.machines {
-			m.disk.SetLimit(1) // so that the reserves are of no use
-		}
-		for i := 0; r.leader().node().Group().Store().Fullness() != bitcask.Full; i++ {
-			r.leader().do("SET filler " + strings.Repeat("f", 30_000))
-			r.leader().do("DEL missing")
-			if i > 10_000 {
-				r.t.Fatal("the room for deletions is never used up")
-			}
-		}
-		time.Sleep(3 * time.Second)
+		r.useUpRoomForDeletes()
 		r.wantReadingTransactions("without any room")
 		if got := r.leader().pipe("MULTI;GET k;SET k w;EXEC"); !strings.Contains(got, "disks are full") {
 			r.t.Errorf("a transaction that writes: %s", got)
