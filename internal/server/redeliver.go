@@ -8,14 +8,16 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
 	"github.com/raftcask/raftcask/internal/sys/logging"
+	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
 
 // redelivery has the parts that bring popped jobs back.
 type redelivery struct {
-	tracker *redeliver.Tracker // nil without --redeliver
-	sweeper *redeliver.Sweeper
-	cancel  context.CancelFunc // nil until they run
-	running sync.WaitGroup
+	tracker  *redeliver.Tracker // nil without --redeliver
+	sweeper  *redeliver.Sweeper
+	detector *redeliver.Detector
+	cancel   context.CancelFunc // nil until they run
+	running  sync.WaitGroup
 }
 
 func (s *Server) openRedelivery(try redeliver.Runner) {
@@ -23,9 +25,10 @@ func (s *Server) openRedelivery(try redeliver.Runner) {
 	if !s.cfg.Redeliver.Empty() {
 		s.redelivery.tracker = redeliver.New(redeliver.Config{Patterns: s.cfg.Redeliver, Try: try, Log: log})
 	}
+	s.redelivery.detector = redeliver.NewDetector(s.cfg.Redeliver, s.log)
 	reached := false
 	s.redelivery.sweeper = &redeliver.Sweeper{
-		Try: try, Log: log, Store: func() command.Walker { return s.node.Load().Group().ReadTx() },
+		Try: try, Log: log, Store: func() redeliver.Store { return s.node.Load().Group().ReadTx() },
 		Term: func() uint64 {
 			group := s.node.Load().Group()
 			term := group.LeaderTerm()
@@ -45,6 +48,19 @@ func (r *redelivery) start() {
 	if r.tracker != nil {
 		r.running.Go(func() { r.tracker.Run(ctx) })
 	}
+}
+
+// measure returns the queues for the vitals.
+func (r *redelivery) measure() []vitals.Queue {
+	r.detector.Refresh()
+	return vitals.MergeQueues(r.detector.Queues(), r.sweeper.Queues())
+}
+
+func (r *redelivery) givenUp() uint64 {
+	if r.tracker == nil {
+		return 0
+	}
+	return r.tracker.GivenUp()
 }
 
 // stop must be called before the node is closed.

@@ -32,17 +32,26 @@ const (
 // So a freeze, an election, slow disks and overload leave a living node the time to renew.
 type Sweeper struct {
 	Term  func() uint64 // 0 unless this node leads at feature level 7
-	Store func() command.Walker
+	Store func() Store
 	Try   Runner
 	Log   *slog.Logger
 
+	counts
 	returned atomic.Uint64
 	records  map[delivery.ID]record // owned by Run
+}
+
+// Store is the node's own data.
+type Store interface {
+	command.Walker
+	Get(key []byte) (value []byte, meta command.Meta, ok bool, err error)
 }
 
 type record struct {
 	popped, renewed uint64 // versions; without a renewal they are equal
 	age             time.Duration
+	list            listName
+	jobs            int64 // 0 if the record could not be read
 }
 
 // Returned counts the elements that this node has pushed back.
@@ -54,6 +63,7 @@ func (s *Sweeper) Run(ctx context.Context) {
 	for wait.Tick(ctx, sweepEvery) {
 		if now := s.Term(); now != term {
 			term, s.records = now, nil
+			s.setUnconfirmed(nil)
 		}
 		if term == 0 {
 			continue
@@ -61,6 +71,7 @@ func (s *Sweeper) Run(ctx context.Context) {
 		if overdue := s.age(ctx); s.Term() == term {
 			s.pushBack(ctx, overdue)
 		}
+		s.setUnconfirmed(s.records)
 	}
 }
 
@@ -69,10 +80,14 @@ func (s *Sweeper) Run(ctx context.Context) {
 func (s *Sweeper) age(ctx context.Context) (overdue []delivery.ID) {
 	records, oldest := s.list(), time.Duration(0)
 	for id, r := range records {
-		if before, seen := s.records[id]; seen && before.renewed == r.renewed {
+		before, seen := s.records[id]
+		r.list, r.jobs = before.list, before.jobs
+		if !seen {
+			r.list, r.jobs = s.read(id)
+		} else if before.renewed == r.renewed {
 			r.age = before.age + sweepEvery
-			records[id] = r
 		}
+		records[id] = r
 		oldest = max(oldest, r.age)
 		if r.age >= returnTime {
 			overdue = append(overdue, id)
@@ -115,6 +130,13 @@ func (s *Sweeper) list() map[delivery.ID]record {
 	return records
 }
 
+// read serves only the counts, so it ignores errors. pushBack reports a record that is damaged.
+func (s *Sweeper) read(id delivery.ID) (list listName, jobs int64) {
+	value, _, _, _ := s.Store().Get(id.Key())
+	r, _ := delivery.ParseRecord(value)
+	return nameOf(id.DB(), r.List), int64(len(r.Elements))
+}
+
 // pushBack returns jobs to their lists. One that fails begins to age again, so that it does not
 // hold up the others.
 func (s *Sweeper) pushBack(ctx context.Context, ids []delivery.ID) {
@@ -136,19 +158,16 @@ func (s *Sweeper) pushBack(ctx context.Context, ids []delivery.ID) {
 }
 
 func (s *Sweeper) count(ids []delivery.ID, replies []command.Reply) {
-	type queue struct {
-		db   int
-		name string
-	}
-	returned := map[queue]int64{}
+	returned := map[listName]int64{}
 	for i, reply := range replies {
 		if pair := reply.Elems(); len(pair) == 2 {
-			returned[queue{ids[i].DB(), string(pair[0].Bytes())}] += pair[1].Int()
+			returned[nameOf(ids[i].DB(), pair[0].Bytes())] += pair[1].Int()
 		}
 	}
 	for q, jobs := range returned {
 		s.returned.Add(uint64(jobs))
-		s.Log.Info("popped jobs may not have reached a worker, and are back in their queue", "queue", q.name, "db", q.db, "jobs", jobs)
+		s.addReturned(q, jobs)
+		s.Log.Info("popped jobs may not have reached a worker, and are back in their queue", "queue", q.key, "db", q.db, "jobs", jobs)
 	}
 	if i := slices.IndexFunc(replies, command.Reply.IsErr); i >= 0 {
 		s.Log.Warn("popped jobs cannot return to their queue yet, and are kept", "error", replies[i].Text())

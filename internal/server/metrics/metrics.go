@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
 	"github.com/raftcask/raftcask/internal/server/admin/view"
 	"github.com/raftcask/raftcask/internal/server/executor"
 	"github.com/raftcask/raftcask/transport/resp"
@@ -28,6 +29,10 @@ type Sources struct {
 	Forwarding *executor.Counters
 	Long       func() executor.LongCommand
 	Ready      func(context.Context) error // the check behind /readyz
+
+	Sweeper     *redeliver.Sweeper
+	Unprotected *redeliver.Detector
+	JobsGivenUp func() uint64
 }
 
 // NewRegistry returns a registry with the standard metrics of a Go process, and those of raft and

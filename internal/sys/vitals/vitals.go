@@ -31,6 +31,9 @@ type Vitals struct {
 	// Activity is the zero value if the node is of a release without a console.
 	Activity Activity `json:"activity,omitzero"`
 
+	// Queues has the job queues that are unprotected, or have unconfirmed or returned jobs.
+	Queues []Queue `json:"queues,omitempty"`
+
 	// Settings has the values of the flags that must be the same on all nodes.
 	Settings map[string]string `json:"settings"`
 	// Ignored has the settings and files that do not have the effect that they seem to have.
@@ -92,6 +95,7 @@ type Events struct {
 	MemoryRefusals  uint64  `json:"memory_refusals"`  // commands for which too little memory was free
 	RejectedClients uint64  `json:"rejected_clients"` // because of --max-clients
 	EvictedClients  uint64  `json:"evicted_clients"`  // because of --client-memory
+	JobsGivenUp     uint64  `json:"jobs_given_up"`    // because their client always resets
 
 	DiskWaits       uint64  `json:"disk_waits"`        // reads of values that have waited for the disk
 	DiskWaitSeconds float64 `json:"disk_wait_seconds"` // of all these together
@@ -118,6 +122,7 @@ func (w *Window) Recent(now time.Time, total Events) Events {
 		MemoryRefusals:  grown(w.older.MemoryRefusals, total.MemoryRefusals),
 		RejectedClients: grown(w.older.RejectedClients, total.RejectedClients),
 		EvictedClients:  grown(w.older.EvictedClients, total.EvictedClients),
+		JobsGivenUp:     grown(w.older.JobsGivenUp, total.JobsGivenUp),
 		DiskWaits:       grown(w.older.DiskWaits, total.DiskWaits),
 		DiskWaitSeconds: grown(w.older.DiskWaitSeconds, total.DiskWaitSeconds),
 	}

@@ -18,7 +18,7 @@ func NewDoctor() *cobra.Command {
 	var c cli.Connection
 	return c.Command(true, "doctor", "Check every node of a cluster, and say what to do",
 		`Check every node of a cluster, and say what to do about each finding: majority,
-versions, settings, clocks, sync times, disk, memory, files, clients,
+versions, settings, clocks, sync times, disk, memory, files, clients, job queues,
 certificates, security and the age of the last backup.
 
 It changes nothing, and works without a leader too. The user must be allowed to

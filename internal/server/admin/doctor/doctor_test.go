@@ -102,7 +102,7 @@ func TestFindings(t *testing.T) {
 		}},
 		{"only old members", all(old), []string{
 			"unknown nodes [n1 n2 n3]", "unknown elections", "unknown settings", "unknown clocks", "unknown syncs", "unknown reads", "unknown disk", "unknown memory",
-			"unknown files", "unknown clients", "unknown certificates", "unknown security", "unknown backup",
+			"unknown files", "unknown clients", "unknown queues", "unknown certificates", "unknown security", "unknown backup",
 		}},
 		{"settings", n2(func(n *node) { n.Vitals.Settings["voters"] = "3" }), []string{"action settings [] --voters is 3 on n2; 5 on n1, n3"}},
 		{"bootstrap-expect", all(func(n *node) { n.Vitals.Founds = true }), []string{"note settings [n1 n2 n3] could found"}},
@@ -124,6 +124,12 @@ func TestFindings(t *testing.T) {
 		}), []string{
 			"action clients [n2] 2 connections refused", "action clients [n2] 1 client closed", "action clients [n2] 100 of 100",
 		}},
+		{"the level for queues is held back", all(func(n *node) { n.Vitals.Settings["redeliver"] = "a" }), []string{"action queues [] the queues are not protected yet"}},
+		{"the level for queues can rise", all(func(n *node) { n.Vitals.Settings["redeliver"], n.MaxLevel = "a", 7 }), []string{"note versions", "note queues [] the queues are not protected yet"}},
+		{"protected queues", all(func(n *node) {
+			n.Vitals.Settings["redeliver"], n.Level, n.Vitals.Queues = "a", 7, []vitals.Queue{{Key: []byte("a"), Returned: 1}}
+		}), nil},
+		{"no queues", all(func(n *node) { n.Vitals.Settings["redeliver"] = vitals.NotSet }), nil},
 		{"expires", n2(func(n *node) { n.Vitals.Certificates[0].Until = now.Add(3 * day) }), []string{"action certificates [n2] --tls-cert expires in 3 days"}},
 		{"expired", n2(func(n *node) { n.Vitals.Certificates[0].Until = now.Add(-3 * day) }), []string{"action certificates [n2] --tls-cert expired 3 days ago"}},
 		{"too early", n2(func(n *node) { n.Vitals.Certificates[0].From = now.Add(day) }), []string{"action certificates [n2] --tls-cert is not valid for another 24 hours"}},
@@ -162,6 +168,16 @@ func TestFindings(t *testing.T) {
 			}
 			checkText(t, report)
 		})
+	}
+}
+
+func TestLongSettingCanBePasted(t *testing.T) {
+	v, long := healthy(), strings.Repeat("a", 90)
+	v.Members.Members[0].Vitals.Settings["redeliver"] = long
+	v.Members.Members[1].Vitals.Queues = []vitals.Queue{{Key: []byte("queue:a"), Unprotected: "Sidekiq"}}
+	var text strings.Builder
+	if err := Judge(v).WriteText(&text); err != nil || !strings.Contains(text.String(), " --redeliver '"+long+",queue:*'\n") {
+		t.Error(err, text.String())
 	}
 }
 

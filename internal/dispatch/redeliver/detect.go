@@ -1,0 +1,189 @@
+package redeliver
+
+import (
+	"bytes"
+	"encoding/json"
+	"hash/maphash"
+	"log/slog"
+	"maps"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/sys/vitals"
+)
+
+// The libraries that take their jobs with a plain pop.
+const (
+	sidekiq = "Sidekiq"
+	celery  = "Celery"
+	rq      = "RQ"
+)
+
+// Detector finds the queues of well-known libraries that no pattern protects. It looks at what the
+// node's clients pop, because a queue whose workers keep up has no key.
+type Detector struct {
+	patterns Patterns
+	log      *slog.Logger
+	seed     maphash.Seed
+	// examined has the hashes of lists that need no further look until the next Refresh. So most pops
+	// take no lock, and parse nothing.
+	examined [256]atomic.Uint64
+
+	mu    sync.Mutex // guards found
+	found map[listName]sighting
+}
+
+type sighting struct {
+	library string
+	at      time.Time
+}
+
+// NewDetector returns a detector that logs each queue once. The caller must call Refresh.
+func NewDetector(patterns Patterns, log *slog.Logger) *Detector {
+	return &Detector{patterns: patterns, log: log, seed: maphash.MakeSeed(), found: map[listName]sighting{}}
+}
+
+// Observe looks at the pops among calls that have run. It does nothing on a nil Detector.
+func (d *Detector) Observe(calls []command.Call, replies []command.Reply) {
+	if d == nil {
+		return
+	}
+	for i := range min(len(calls), len(replies)) {
+		if !IsPop(&calls[i]) {
+			continue
+		}
+		list, element := firstPopped(&calls[i], &replies[i])
+		if len(element) == 0 {
+			continue
+		}
+		hash := maphash.Bytes(d.seed, list) + uint64(calls[i].DB)
+		if slot := &d.examined[hash%uint64(len(d.examined))]; slot.Load() != hash && mayBeJob(list, element) {
+			slot.Store(hash)
+			d.examine(calls[i].DB, list, element)
+		}
+	}
+}
+
+// firstPopped is Popped for the first element. It allocates nothing, however many there are.
+func firstPopped(call *command.Call, reply *command.Reply) (list, element []byte) {
+	list = call.Args[1]
+	if name := call.Spec.Name; name != "lpop" && name != "rpop" {
+		pair := reply.Elems()
+		if len(pair) != 2 {
+			return nil, nil
+		}
+		list, reply = pair[0].Bytes(), &pair[1]
+	}
+	if reply.Kind() == command.KindBulk {
+		return list, reply.Bytes()
+	}
+	for first := range reply.All() {
+		return list, first.Bytes()
+	}
+	return nil, nil
+}
+
+func (d *Detector) examine(db int, list, element []byte) {
+	if d.patterns.Match(list) {
+		return
+	}
+	name := nameOf(db, list)
+	wanted := d.note(name, "")
+	if !wanted {
+		return
+	}
+	library := libraryOf(list, element)
+	if library == "" {
+		return
+	}
+	if added := d.note(name, library); added {
+		advice, setting := Advise(d.patterns.String(), d.Queues())
+		d.log.Warn("a job queue is popped without protection, so a failover can lose its jobs (docs/queues.md#redelivery)",
+			"library", library, "queue", name.key, "db", db, "remedy", advice+setting)
+	}
+}
+
+// note records a pop of a known queue. It reports whether the list is new, and there is room for
+// it. Such a list is added if its library is given.
+func (d *Detector) note(name listName, library string) (isNew bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if before, known := d.found[name]; known {
+		d.found[name] = sighting{before.library, time.Now()}
+		return false
+	}
+	if len(d.found) >= maxReported {
+		return false
+	}
+	if library != "" {
+		d.found[name] = sighting{library, time.Now()}
+	}
+	return true
+}
+
+// Refresh makes the detector examine each list again, and forget the queues that are out of use. It
+// is meant to be called once a second.
+func (d *Detector) Refresh() {
+	for i := range d.examined {
+		d.examined[i].Store(0)
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	maps.DeleteFunc(d.found, func(_ listName, s sighting) bool { return time.Since(s.at) > reportTime })
+}
+
+// Queues returns the unprotected queues.
+func (d *Detector) Queues() (queues []vitals.Queue) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for name, s := range d.found {
+		queues = append(queues, vitals.Queue{DB: name.db, Key: []byte(name.key), Unprotected: s.library})
+	}
+	return vitals.MergeQueues(queues)
+}
+
+func mayBeJob(list, element []byte) bool {
+	return bytes.HasPrefix(element, []byte("{")) || prefixThrough(list, rqPrefix) != nil
+}
+
+// libraryOf returns "" unless an element is a job. The console's jobs.js looks for the same fields.
+// RQ's elements are only ids, so its queues are known by their names.
+func libraryOf(list, element []byte) string {
+	if prefixThrough(list, rqPrefix) != nil {
+		return rq
+	}
+	if !bytes.Contains(element, []byte(`jid"`)) && !bytes.Contains(element, []byte(`headers"`)) {
+		return ""
+	}
+	var fields struct {
+		JID, Class string
+		Headers    struct{ Task string }
+	}
+	_ = json.Unmarshal(element, &fields) // a field of another type stays empty, as all do without JSON
+	switch {
+	case fields.JID != "" && fields.Class != "":
+		return sidekiq
+	case fields.Headers.Task != "":
+		return celery
+	}
+	return ""
+}
+
+// What the keys of queues have after their namespace. Without a namespace, they lack the first colon.
+const (
+	sidekiqPrefix = ":queue:"
+	rqPrefix      = ":rq:queue:"
+)
+
+// prefixThrough returns a key up to the end of a library's prefix, or nil.
+func prefixThrough(key []byte, prefix string) []byte {
+	if bytes.HasPrefix(key, []byte(prefix[1:])) {
+		return key[:len(prefix)-1]
+	}
+	if i := bytes.Index(key, []byte(prefix)); i >= 0 {
+		return key[:i+len(prefix)]
+	}
+	return nil
+}

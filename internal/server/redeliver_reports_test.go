@@ -1,0 +1,100 @@
+package server
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/server/admin/doctor"
+)
+
+// awaitFinding waits until the node's overview has a finding that needs action, and has a text.
+func (m *rackMachine) awaitFinding(text string) {
+	m.rack.t.Helper()
+	m.rack.await("the finding "+text, func() bool {
+		var report doctor.Report
+		_ = json.Unmarshal([]byte(m.do("RAFTCASK OVERVIEW")), &report) // an error has no findings
+		for _, f := range report.Findings {
+			if f.Status == doctor.Action && strings.Contains(f.Text+f.Remedy, text) {
+				return true
+			}
+		}
+		return false
+	})
+}
+
+// awaitMetric waits until the sum of a metric over all nodes has a value.
+func (r *rack) awaitMetric(name string, want float64) {
+	r.t.Helper()
+	r.await(fmt.Sprint(name, " = ", want), func() bool {
+		sum := 0.0
+		for _, m := range r.machines {
+			families, _ := m.server.Load().registry.Gather() // other collectors may fail
+			for _, f := range families {
+				if f.GetName() == name {
+					sum += f.GetMetric()[0].GetGauge().GetValue() + f.GetMetric()[0].GetCounter().GetValue()
+				}
+			}
+		}
+		return sum == want
+	})
+}
+
+func TestUnprotectedQueueIsNamedAlthoughItIsAlwaysEmpty(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, forBulk, func(r *rack) {
+		nodes := r.roles()
+		for range 3 {
+			worker := nodes[1].dial("SELECT 2").send("BRPOP other shop:queue:mail 0")
+			time.Sleep(2 * time.Second)
+			nodes[0].dial("SELECT 2", `LPUSH shop:queue:mail '{"class":"A","jid":"1"}'`)
+			worker.gets("shop:queue:mail")
+		}
+		nodes[0].dial("RPUSH rq:queue:a 1", "LMPOP 1 rq:queue:a LEFT", "RPUSH rq:queue:b 1", "LMOVE rq:queue:b c LEFT LEFT", "LPOP c")
+		nodes[2].awaitFinding(`"rq:queue:a" (RQ, database 0), "shop:queue:mail" (Sidekiq, database 2)`)
+		r.awaitMetric("raftcask_unprotected_queues", 2)
+		if got := strings.Count(r.log.String(), "popped without protection"); got != 2 {
+			r.t.Errorf("%d warnings for two queues", got)
+		}
+
+		nodes[2].stop()
+		nodes[2].change = protectQueues
+		nodes[2].start()
+		nodes[0].awaitFinding("--redeliver is not set on ")
+		nodes[0].awaitFinding("--redeliver 'queue:*,rq:queue:*,shop:queue:*'")
+	})
+}
+
+func TestDoctorSaysThatQueuesAreNotProtectedYet(t *testing.T) {
+	t.Parallel()
+	held := func(cfg *Config) {
+		protectQueues(cfg)
+		cfg.MaxLevel = keyspace.LevelDeliveries - 1
+	}
+	withRack(t, 3, held, func(r *rack) { r.leader().awaitFinding("not protected yet") })
+}
+
+func TestUnconfirmedReturnedAndGivenUpJobsAreCounted(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, protectQueues, func(r *rack) {
+		m := r.roles()[1]
+		m.dial("SELECT 3", "RPUSH queue:a x y")
+		for _, returned := range []int64{0, 2} {
+			m.leaveUnread("SELECT 3", "LPOP queue:a 2", "PING")
+			r.await("the queue's counts on a follower", func() bool {
+				q := doctor.RedeliveryOf(m.server.Load().view.Latest().Nodes).Queues
+				return len(q) == 1 && q[0].DB == 3 && string(q[0].Key) == "queue:a" && q[0].Unconfirmed == 2 && q[0].Returned == returned
+			})
+			r.awaitMetric("raftcask_jobs_unconfirmed", 2)
+			time.Sleep(jobsAreBack)
+			r.awaitMetric("raftcask_jobs_unconfirmed", 0)
+		}
+		m.leaveUnread("SELECT 3", "LPOP queue:a 2", "PING")
+		r.leader().awaitFinding("2 jobs stopped returning")
+		r.awaitMetric("raftcask_jobs_returned_total", 4)
+		r.awaitMetric("raftcask_jobs_given_up_total", 2)
+	})
+}
