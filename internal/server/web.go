@@ -3,6 +3,7 @@ package server
 import (
 	"net"
 
+	"github.com/raftcask/raftcask/internal/server/admin/doctor"
 	"github.com/raftcask/raftcask/internal/web"
 	"github.com/raftcask/raftcask/internal/web/console"
 	"github.com/raftcask/raftcask/internal/web/consul"
@@ -23,7 +24,10 @@ func (s *Server) openRoutes() *web.Router {
 		cfg.RedisIP = addr.IP
 	}
 	d := web.New(cfg)
-	console.Mount(d, console.Config{Node: s.cfg.ID, Clients: s.resp.ClientLines})
+	console.Mount(d, console.Config{
+		Node: s.cfg.ID, Clients: s.resp.ClientLines,
+		Redelivery: func() console.Redelivery { return console.Redelivery(doctor.RedeliveryOf(s.view.Latest().Nodes)) },
+	})
 	consul.Mount(d, consul.Config{
 		Node: s.cfg.ID, MaxValueBytes: s.cfg.Engine.MaxValueBytes, Members: s.peerAddrs, Feed: s.dispatcher.Feed, Ready: s.ready,
 	})

@@ -6,6 +6,7 @@
 //	GET  /ui/api/session    who is logged in, and at which node
 //	POST /ui/api/commands   runs some of the commands that the page needs (commands.go)
 //	GET  /ui/api/clients    CLIENT LIST, which only the Redis port can answer
+//	GET  /ui/api/deliveries what the nodes report about the queues that the user may list
 //
 // The routes below /ui/api/ are the page's own, and may change with any release.
 //
@@ -13,7 +14,8 @@
 //
 // The page is a client like any other: all that it shows is the reply to a command, which the
 // dispatcher has checked against the user's ACL. So the console has no rights of its own that could
-// be wrong, and the audit log sees its changes.
+// be wrong, and the audit log sees its changes. The routes clients and deliveries ask the
+// dispatcher whether the user may run the command that lists the same things.
 //
 // The files in static are served as they are written: ES modules without a framework or a build
 // step. Text enters the document only as text nodes (dom.js), and the content security policy makes
@@ -50,6 +52,8 @@ type Config struct {
 	Node string
 	// Clients returns at most n lines of CLIENT LIST, and the number of all clients.
 	Clients func(n int) (lines []string, all int)
+	// Redelivery must not wait for other nodes.
+	Redelivery func() Redelivery
 }
 
 // Mount adds the routes of the package comment.
@@ -62,6 +66,8 @@ func Mount(rt *web.Router, cfg Config) {
 			cfg.session(v)
 		case "GET clients":
 			cfg.clients(v)
+		case "GET deliveries":
+			cfg.deliveries(v)
 		case "POST commands":
 			serveCommands(v)
 		default:

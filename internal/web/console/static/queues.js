@@ -1,10 +1,11 @@
 // The page of queues: the lists, sorted sets and streams of all databases.
 
-import { session } from './api.js';
+import { request, session } from './api.js';
 import { encode, show, toTyped } from './bytes.js';
 import { now } from './cluster.js';
 import { headOf, plainScore, typeTag } from './collections.js';
 import { allDatabases, countKeys, databaseOf, inDatabase } from './databases.js';
+import { countCells, reportedBytes, warnings } from './deliveries.js';
 import { h, patch, svg } from './dom.js';
 import { count, duration, list, moment, plural, relative, sentence, short } from './format.js';
 import { lagOf } from './groups.js';
@@ -17,12 +18,13 @@ import { link, linkWith } from './route.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
 /** @typedef {import('./queue.js').Queue} Queue */
-/** @typedef {{db: number, keys: number, queues: Queue[], next: Bytes | undefined}} Section */
+/** @typedef {import('./deliveries.js').Report} Report */
+/** @typedef {{db: number, keys: number, queues: Queue[], reports: Report[], next: Bytes | undefined}} Section */
 
 /**
  * What the page has seen of one length.
  * @typedef {object} Trend
- * @property {{at: number, length: number}[]} samples
+ * @property {{at: number, length: number, reported: boolean}[]} samples
  * @property {string} [oldest] the member that waits at the end
  * @property {number} since when that member was first seen there
  */
@@ -61,27 +63,45 @@ export function queuesPage(signal) {
     if (document.activeElement !== search) search.value = toTyped(prefix);
     /** @type {Section[] | undefined} */
     let sections;
+    /** @type {import('./deliveries.js').Deliveries} */
+    let deliveries;
     keepCurrent(nextSignal(), async (read) => {
       const counts = await countKeys(read);
-      const wanted = params.db === undefined ? allDatabases().filter((db) => counts[db] !== 0 || sections && sections.some((s) => s.db === db)) : [databaseOf(params)];
+      deliveries = await request('deliveries', undefined, { signal });
+      const wanted = params.db === undefined ? allDatabases().filter((db) => counts[db] !== 0 || [...sections || [], ...deliveries.queues].some((s) => s.db === db)) : [databaseOf(params)];
       const loaded = [];
       for (const db of wanted) { // one after another, so that the other requests of the page find a connection
         const known = (sections || []).flatMap((s) => (s.db === db ? s.queues : []));
         const { found, next } = await listQueues(read, db, prefix, after);
-        const queues = withDrained(db, await readQueues(read, db, found, known), known, next);
-        if (queues.length > 0 || next !== undefined) loaded.push({ db, keys: counts[db], queues, next });
+        const reports = deliveries.queues.filter((r) => r.db === db && r.key.startsWith(prefix) && (after === undefined || r.key > after) && (next === undefined || r.key <= next));
+        const queues = withDrained(db, withReported(await readQueues(read, db, found, known), reports), known, next);
+        if (queues.length > 0 || next !== undefined) loaded.push({ db, keys: counts[db], queues, reports, next });
       }
       sections = loaded;
       note(sections);
     }, ({ notice }) => {
       patch(problem, notice);
       body.classList.toggle('past', Boolean(notice));
-      patch(body, sections && (sections.length > 0 ? sections.map((s) => section(s, prefix)) : nothing(prefix, after)));
+      const counted = Boolean(sections) && (deliveries.on || deliveries.queues.some((r) => r.unconfirmed + r.returned > 0));
+      body.classList.toggle('counted', counted);
+      patch(body, sections && warnings(deliveries), sections && (sections.length > 0 ? sections.map((s) => section(s, prefix)) : nothing(prefix, after)));
       patch(summary, params.db === undefined ? `The lists, sorted sets and streams of ${session.may.select ? 'all databases' : 'database 0'}${session.prefixes.includes('') ? '' : ' that this user may list'}.`
         : [`Only database ${databaseOf(params)}. `, h('a', { href: linkWith({ db: undefined, after: undefined }) }, 'Show all databases')]);
     }, everyMS);
   }
   return { element: h('div', 'stack', h('div', 'heading split', h('div', {}, h('h1', {}, 'Queues'), summary), search), problem, body), go };
+}
+
+/** @type {(report: Report, q: Queue) => boolean} */
+const isAbout = (report, q) => q.type === 'list' && q.key.slice(0, reportedBytes) === report.key;
+
+/**
+ * Adds the lists that have a report, but are empty.
+ * @param {Queue[]} queues
+ * @param {Report[]} reports
+ */
+function withReported(queues, reports) {
+  return [...queues, ...reports.filter((r) => !queues.some((q) => isAbout(r, q))).map(({ key }) => ({ key, type: 'list', revision: 0, length: 0 }))];
 }
 
 /**
@@ -94,7 +114,7 @@ export function queuesPage(signal) {
  */
 function withDrained(db, queues, known, next) {
   /** @param {Queue} q */
-  const hadJobs = (q) => (trends.get(idOf(db, q.key)) || { samples: [] }).samples.some((s) => s.length > 0);
+  const hadJobs = (q) => (trends.get(idOf(db, q.key)) || { samples: [] }).samples.some((s) => s.length > 0 || s.reported);
   const drained = known.filter((q) => next === undefined && q.type !== 'stream' && hadJobs(q) && !queues.some((other) => other.key === q.key));
   return [...queues, ...drained.slice(0, 20).map(({ key, type }) => ({ key, type, revision: 0, length: 0 }))].sort((a, b) => (a.key < b.key ? -1 : 1));
 }
@@ -105,14 +125,14 @@ function withDrained(db, queues, known, next) {
  */
 function note(sections) {
   const at = Date.now();
-  /** @type {(id: string, length: number, oldest?: string) => void} */
-  const add = (id, length, oldest) => {
+  /** @type {(id: string, length: number, oldest?: string, reported?: boolean) => void} */
+  const add = (id, length, oldest, reported = false) => {
     const before = trends.get(id) || { samples: [], since: at, oldest };
-    if (length >= 0) trends.set(id, { samples: [...before.samples, { at, length }], oldest, since: before.oldest === oldest ? before.since : at });
+    if (length >= 0) trends.set(id, { samples: [...before.samples, { at, length, reported }], oldest, since: before.oldest === oldest ? before.since : at });
   };
-  for (const { db, queues } of sections) {
+  for (const { db, queues, reports } of sections) {
     for (const q of queues) {
-      add(idOf(db, q.key), q.length, q.oldest && q.oldest.job.system && headOf(q.oldest.member));
+      add(idOf(db, q.key), q.length, q.oldest && q.oldest.job.system && headOf(q.oldest.member), reports.some((r) => isAbout(r, q)));
       (q.groups || []).slice(0, shownGroups).forEach((g) => add(idOf(db, q.key, g.name), g.lag === null ? NaN : g.lag + g.pending));
     }
   }
@@ -126,14 +146,15 @@ function note(sections) {
  * @param {Section} s
  * @param {Bytes} prefix
  */
-function section({ db, keys, queues, next }, prefix) {
+function section({ db, keys, queues, reports, next }, prefix) {
   const systems = [...new Set(queues.flatMap((q) => (q.oldest && q.oldest.job.system ? [q.oldest.job.system] : [])))];
   // Thousands of feeds or indexes with one prefix must not hide the queues behind them.
   const crowd = next === undefined || queues.length < 20 ? '' : commonPrefix(queues[queues.length - 20].key, next).replace(/[^-:/._]*$/, '');
   return h('section', { class: 'panel', 'data-db': db },
     h('div', 'title', h('h2', {}, `Database ${db}`), h('span', 'muted', list(systems)), h('a', { class: 'aside', href: link('keys', { db: inDatabase(db) }) }, keys >= 0 ? plural(keys, 'key') : 'Keys')),
-    h('ul', 'queues', h('li', { class: 'heads', 'aria-hidden': 'true' }, ['Queue', 'Length', 'Growth', 'Oldest job'].map((text) => h('span', {}, text))),
-      queues.map((q) => [queueRow(db, q), ...groupRows(db, q)])),
+    h('ul', 'queues', h('li', { class: 'heads', 'aria-hidden': 'true' }, ['Queue', 'Length', 'Growth', 'Oldest job'].map((text) => h('span', {}, text)),
+      ['Unconfirmed', 'Returned'].map((text) => h('span', 'jobs', text))),
+      queues.map((q) => [queueRow(db, q, reports.find((r) => isAbout(r, q))), ...groupRows(db, q)])),
     next !== undefined && h('div', 'foot', h('span', {}, `${plural(queues.length, 'queue')} on this page`), h('span', 'pages',
       crowd.length > prefix.length && h('a', { class: 'skip', href: linkWith({ db: String(db), after: `${crowd}\xff\xff` }) }, 'Skip ', show(crowd.slice(0, 40)), '…'),
       h('a', { class: 'next', href: linkWith({ db: String(db), after: next }) }, 'Next →'))));
@@ -142,13 +163,14 @@ function section({ db, keys, queues, next }, prefix) {
 /**
  * @param {number} db
  * @param {Queue} q
+ * @param {Report | undefined} report
  */
-function queueRow(db, q) {
+function queueRow(db, q, report) {
   const trend = trends.get(idOf(db, q.key));
   const reversed = q.type === 'list' && q.oldest && q.oldest.reversed;
   return h('li', {}, h('a', { href: link('keys', { db: inDatabase(db), key: q.key, order: reversed ? 'reversed' : undefined }) },
-    h('span', 'what', typeTag(q.type), h('span', 'data clip', showQueueName(q.key.slice(0, shownBytes)))),
-    h('strong', 'length', q.length >= 0 ? count(q.length) : '–'), growth(trend), oldestJob(q, trend)));
+    h('span', 'what', typeTag(q.type), h('span', 'data clip', showQueueName(q.key.slice(0, shownBytes))), report && report.unprotected && h('span', 'tag unprotected', 'unprotected')),
+    h('strong', 'length', q.length >= 0 ? count(q.length) : '–'), growth(trend), oldestJob(q, trend), countCells(report)));
 }
 
 /**
