@@ -276,10 +276,24 @@ func TestValuesReachThePods(t *testing.T) {
 	}
 }
 
+func TestChartProtectsOnlyTheQueuesThatItIsGiven(t *testing.T) {
+	for values, want := range map[string]string{
+		"replicas: 3":                       "",
+		`redeliver: ["*:queue:*", "{a}$$"]`: "--redeliver=*:queue:*,{a}$$$$", // Kubernetes reads $$ as $
+		`redeliver: "queue:*,celery*"`:      "--redeliver=queue:*,celery*",
+	} {
+		args := install(t, "raftcask", values).nodes.Spec.Template.Spec.Containers[0].Args
+		args = slices.DeleteFunc(args, func(arg string) bool { return !strings.HasPrefix(arg, "--redeliver") })
+		if got := strings.Join(args, " "); got != want {
+			t.Errorf("%s gives %q, want %q", values, got, want)
+		}
+	}
+}
+
 func TestMistakesInValuesAreRefused(t *testing.T) {
 	for _, values := range []string{"replica: 5", "replicas: 0", "tls: {enabled: true}", "etcd: true", "antiAffinity: hard", "settings: {bootstrap-expect: 3}",
 		"backup: {claimName: copies, encryptTo: [age1a]}", bucketValues + ", claimName: copies}", "restore: {name: first}",
-		"userId: 0", "userId: root", "service: {type: ExternalName}", "monitoring: {rules: true}",
+		"userId: 0", "redeliver: true", `redeliver: [""]`, "userId: root", "service: {type: ExternalName}", "monitoring: {rules: true}",
 		`backup: {bucket: "s3://b", encryptTo: [AGE-SECRET-KEY-1A]}`,
 	} {
 		if _, err := render("raftcask", values); err == nil {

@@ -24,6 +24,10 @@ sentinel:
   # The name under which their clients ask for the master.
   name: mymaster
 
+# Patterns of the lists that are job queues. Without them, a failover can lose a popped job; with them, it can run twice.
+# For Sidekiq, Celery and RQ: ["queue:*", "celery*", "rq:queue:*"]. See docs/queues.md#redelivery.
+redeliver: []
+
 etcd:
   # Serve etcd's API on port 2379.
   enabled: false

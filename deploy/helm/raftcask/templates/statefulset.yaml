@@ -114,6 +114,9 @@ spec:
             {{- if ne ((.Values.sentinel).name | default "mymaster") "mymaster" }}
             - {{ printf "--sentinel-name=%s" .Values.sentinel.name | quote }}
             {{- end }}
+            {{- with get .Values "redeliver" }}
+            - {{ join "," . | replace "$" "$$" | printf "--redeliver=%s" | quote }}
+            {{- end }}
             {{- if (.Values.etcd).enabled }}
             - --etcd-addr=:2379
             - --etcd-advertise=$(POD_NAME).{{ $domain }}:2379
