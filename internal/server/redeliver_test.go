@@ -296,3 +296,18 @@ func TestSlowDisksRepeatNoJob(t *testing.T) {
 		}
 	})
 }
+
+func TestJobThatCannotReturnDoesNotFillTheLog(t *testing.T) {
+	t.Parallel()
+	withRack(t, 1, protectQueues, func(r *rack) {
+		m := r.leader()
+		m.leaveUnread("RPUSH queue:a job", "LPOP queue:a")
+		m.do("SET queue:a text")
+		time.Sleep(jobsAreBack)
+		before := m.node().Group().AppliedIndex()
+		time.Sleep(time.Minute)
+		if entries := m.node().Group().AppliedIndex() - before; entries > 15 {
+			r.t.Errorf("%d entries in a minute, want one for each try", entries)
+		}
+	})
+}

@@ -50,6 +50,7 @@ type Store interface {
 type record struct {
 	popped, renewed uint64 // versions; without a renewal they are equal
 	age             time.Duration
+	retryAge        time.Duration // not 0 after a return has failed; such a record needs no more probes
 	list            listName
 	jobs            int64 // 0 if the record could not be read
 }
@@ -85,11 +86,13 @@ func (s *Sweeper) age(ctx context.Context) (overdue []delivery.ID) {
 		if !seen {
 			r.list, r.jobs = s.read(id)
 		} else if before.renewed == r.renewed {
-			r.age = before.age + sweepEvery
+			r.age, r.retryAge = before.age+sweepEvery, before.retryAge
 		}
 		records[id] = r
-		oldest = max(oldest, r.age)
-		if r.age >= returnTime {
+		if r.retryAge == 0 {
+			oldest = max(oldest, r.age)
+		}
+		if r.age >= max(returnTime, r.retryAge) {
 			overdue = append(overdue, id)
 		}
 	}
@@ -137,7 +140,7 @@ func (s *Sweeper) read(id delivery.ID) (list listName, jobs int64) {
 	return nameOf(id.DB(), r.List), int64(len(r.Elements))
 }
 
-// pushBack returns jobs to their lists. One that fails begins to age again, so that it does not
+// pushBack returns jobs to their lists. One that fails is tried again later, so that it does not
 // hold up the others.
 func (s *Sweeper) pushBack(ctx context.Context, ids []delivery.ID) {
 	for len(ids) > 0 {
@@ -148,7 +151,13 @@ func (s *Sweeper) pushBack(ctx context.Context, ids []delivery.ID) {
 		replies := s.Try(ctx, calls)
 		s.count(ids, replies)
 		for i := range replies {
-			delete(s.records, ids[i])
+			if !replies[i].IsErr() {
+				delete(s.records, ids[i])
+				continue
+			}
+			r := s.records[ids[i]]
+			r.retryAge = r.age + returnTime
+			s.records[ids[i]] = r
 			if command.IsNotApplied(&replies[i]) { // the later ones were refused with it
 				return
 			}
