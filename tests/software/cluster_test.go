@@ -31,11 +31,11 @@ func buildProgram(t *testing.T) string {
 }
 
 // startCluster builds raftcask, runs a cluster until the test ends, and returns the addresses of
-// its nodes.
-func startCluster(t *testing.T) []string {
+// its nodes. env has further settings.
+func startCluster(t *testing.T, env ...string) []string {
 	t.Helper()
 	port := rig.FreeDevPort(t, 3)
-	mustSucceed(t, startAt(t, buildProgram(t), port))
+	mustSucceed(t, startAt(t, buildProgram(t), port, env))
 	var addrs []string
 	for i := range 3 {
 		addrs = append(addrs, fmt.Sprintf("127.0.0.1:%d", port+i))
@@ -45,9 +45,10 @@ func startCluster(t *testing.T) []string {
 
 // startAt starts a cluster, and returns when the cluster is ready. After an error, the cluster has
 // ended.
-func startAt(t *testing.T, binary string, port int) error {
+func startAt(t *testing.T, binary string, port int, env []string) error {
 	cmd := exec.Command(binary, "dev", "--restart", "--resp-port", strconv.Itoa(port), "--dir", t.TempDir())
 	cmd.Env = append(cmd.Environ(), "RAFTCASK_SENTINEL_ADDR=127.0.0.1:0")
+	cmd.Env = append(cmd.Env, env...)
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	runtime.LockOSThread() // Linux sends Pdeathsig when the thread that called Start ends

@@ -25,8 +25,10 @@ import (
 //
 // The producer reads the names of jobs, and repeats each name when its job is enqueued. At the end
 // of its input, it checks the results, and what the queue's dashboard shows. The worker adds a
-// byte to the file with the job's name in the directory DONE. A job whose name begins with "retry"
-// fails once, and one that begins with "later" is scheduled.
+// line with the time to the file with the job's name in the directory DONE. A job whose name begins
+// with "retry" fails once, and one that begins with "later" is scheduled. One that begins with
+// "busy" waits while DONE has a file "hold", and then takes 10 to 30 ms. bench/queues runs these
+// programs too.
 type queueProgram struct {
 	name             string
 	db               int // of its queue
@@ -38,6 +40,9 @@ var queuePrograms = []queueProgram{
 	{"Celery", 2, "/usr/bin/python3 -m celery --app celery_jobs worker --concurrency 2", "/usr/bin/python3 celery_jobs.py"},
 	{"RQ", 4, "rq worker --with-scheduler --url $NODE/4", "/usr/bin/python3 rq_jobs.py"},
 }
+
+// redeliver is the manual's setting for the queues of these programs.
+const redeliver = "RAFTCASK_REDELIVER=queue:*,celery*,rq:queue:*"
 
 func connect(t *testing.T, addr string) *goredis.Client {
 	client := goredis.NewClient(&goredis.Options{Addr: addr})
@@ -89,9 +94,10 @@ type queueRun struct {
 	in        io.WriteCloser // of the producer
 	answers   *bufio.Scanner
 
-	asked    int      // how many jobs the producer has got
-	enqueued []string // the jobs that were acknowledged
-	ahead    []string // the last plain ones of them, which may not be done yet
+	asked     int      // how many jobs the producer has got
+	enqueued  []string // the jobs that were acknowledged
+	ahead     []string // the last plain ones of them, which may not be done yet
+	mayRepeat []string // the jobs whose delivery a killed node may not have confirmed
 }
 
 // process is a program that is killed, with all its children, when the test ends.
@@ -170,6 +176,7 @@ func (r *queueRun) log() []byte {
 var (
 	allKinds  = []string{"plain", "retry", "plain", "later", "plain"}
 	plainKind = allKinds[:1]
+	busyKind  = []string{"busy"}
 )
 
 // produce enqueues n jobs. It stays a few jobs ahead of the worker, which is therefore busy.
@@ -199,7 +206,10 @@ func (r *queueRun) produce(n int, kinds []string) error {
 // finish checks that no plain job has run twice, and lets the producer make its own checks.
 func (r *queueRun) finish() error {
 	for _, name := range r.enqueued {
-		if runs, err := os.ReadFile(filepath.Join(r.dir, name)); err != nil || len(runs) > 1 && strings.HasPrefix(name, "plain") {
+		times, err := os.ReadFile(filepath.Join(r.dir, name))
+		runs := strings.Fields(string(times))
+		once := strings.HasPrefix(name, "plain") && !slices.Contains(r.mayRepeat, name)
+		if err != nil || once && len(runs) > 1 {
 			return errors.Join(fmt.Errorf("%s has run %d times", name, len(runs)), err)
 		}
 	}

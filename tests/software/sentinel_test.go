@@ -21,7 +21,7 @@ import (
 // of the Sentinels. Celery asks the Redis ports, and the other programs ask the Sentinel ports.
 func TestWorkersWithThePrintedSettingsOutliveTheirMachine(t *testing.T) {
 	t.Parallel()
-	addrs := startCluster(t)
+	addrs := startCluster(t, redeliver)
 	leader, follower := findRoles(t, addrs)
 	first := slices.Index(addrs, leader.Options().Addr)
 	addrs[0], addrs[first] = addrs[first], addrs[0]
@@ -31,12 +31,7 @@ func TestWorkersWithThePrintedSettingsOutliveTheirMachine(t *testing.T) {
 		if p.name != "Celery" {
 			sentinels = sentinelPorts(t, addrs)
 		}
-		settings := "env SETTINGS=" + printedSettings(t, "queues.md", p.name, sentinels) + " "
-		if p.name == "RQ" { // its settings are the worker
-			p.worker = `PYTHONPATH=. sh -c 'exec /usr/bin/python3 "$SETTINGS"'`
-		}
-		p.worker, p.producer = settings+p.worker, settings+p.producer
-		f.queues = append(f.queues, startQueue(t, p, follower.Options().Addr))
+		f.queues = append(f.queues, startQueue(t, p.withPrintedSettings(t, sentinels), follower.Options().Addr))
 	}
 	f.each("the start", f.queues, func(q *queueRun) error { return errors.Join(q.produce(3, plainKind), q.await(q.enqueued)) })
 
@@ -47,6 +42,64 @@ func TestWorkersWithThePrintedSettingsOutliveTheirMachine(t *testing.T) {
 	f.each("retries and scheduled jobs", f.queues, func(q *queueRun) error {
 		return errors.Join(f.poll(func(context.Context) error { return q.produce(len(allKinds), allKinds) }), q.await(q.enqueued))
 	})
+}
+
+// TestBusyWorkersLoseNoJobWhenTheirNodeIsKilled kills the leader, to which the printed settings
+// connect all workers, while they work off a backlog. Jobs may run twice.
+func TestBusyWorkersLoseNoJobWhenTheirNodeIsKilled(t *testing.T) {
+	t.Parallel()
+	const kills = 3
+	backlogs := map[string]int{"Sidekiq": 200, "Celery": 30, "RQ": 6}
+	addrs := startCluster(t, redeliver)
+	f := &fleet{t: t}
+	f.own, _ = findRoles(t, addrs)
+	for _, p := range queuePrograms {
+		p = p.withPrintedSettings(t, addrs)
+		switch p.name {
+		case "Sidekiq": // with more threads, most kills meet a pop
+			p.worker += " --concurrency 25"
+		case "RQ": // the manual asks for a supervisor
+			p.worker = `sh -c 'while :; do "$@"; done' supervisor ` + p.worker
+		}
+		f.queues = append(f.queues, startQueue(t, p, addrs[0]))
+	}
+	for range kills {
+		f.each("a backlog", f.queues, func(q *queueRun) error { return f.holdBacklog(q, backlogs[q.name]) })
+		f.own, _ = findRoles(t, addrs)
+		f.each("the release", f.queues, func(q *queueRun) error { return os.Remove(filepath.Join(q.dir, "hold")) })
+		f.each("half of the backlog", f.queues[:1], func(q *queueRun) error {
+			middle := len(q.enqueued) - backlogs[q.name]/2
+			return q.await(q.enqueued[middle : middle+1])
+		})
+		f.restart(f.own, syscall.SIGKILL)
+	}
+	f.each("Celery's visibility timeout", f.queues[1:2], func(q *queueRun) error {
+		return f.poll(func(context.Context) error { return q.command(q.queueProgram.producer+" restore", os.Stderr).Run() })
+	})
+	f.each("the end", f.queues, func(q *queueRun) error { return q.await(q.enqueued) })
+}
+
+// holdBacklog waits until the worker takes jobs. Then it makes the file "hold", and enqueues n jobs.
+func (f *fleet) holdBacklog(q *queueRun, n int) error {
+	// The producer may find its old connection closed.
+	if err := f.poll(func(context.Context) error { return q.produce(1, busyKind) }); err != nil {
+		return err
+	}
+	return errors.Join(
+		q.await(q.enqueued[len(q.enqueued)-1:]),
+		os.WriteFile(filepath.Join(q.dir, "hold"), nil, 0o600),
+		f.poll(func(context.Context) error { return q.produce(n, busyKind) }))
+}
+
+// withPrintedSettings returns the program as docs/queues.md sets it up.
+func (p queueProgram) withPrintedSettings(t *testing.T, sentinels []string) queueProgram {
+	t.Helper()
+	settings := "env SETTINGS=" + printedSettings(t, "queues.md", p.name, sentinels) + " "
+	if p.name == "RQ" { // its settings are the worker
+		p.worker = `PYTHONPATH=. sh -c 'exec /usr/bin/python3 "$SETTINGS"'`
+	}
+	p.worker, p.producer = settings+p.worker, settings+p.producer
+	return p
 }
 
 // loseMachine freezes a node until the test ends, and makes its sockets drop all packets. Otherwise

@@ -25,7 +25,7 @@ import (
 // worker exits when it cannot connect, also beside Redis.
 func TestWorkersLiveThroughRestartsAndCrashes(t *testing.T) {
 	t.Parallel()
-	addrs := startCluster(t)
+	addrs := startCluster(t, redeliver)
 	leader, own := findRoles(t, addrs)
 	f := &fleet{t: t, own: own}
 	for _, addr := range addrs {
@@ -47,6 +47,9 @@ func TestWorkersLiveThroughRestartsAndCrashes(t *testing.T) {
 	})
 	f.idle("a restart of their node", func() { f.restart(own, syscall.SIGTERM) })
 	checkPatroni()
+	for _, q := range f.queues {
+		q.mayRepeat = q.enqueued[len(q.enqueued)-jobsAfterFault:]
+	}
 	f.idle("kill -9 of their node", func() { f.restart(own, syscall.SIGKILL) })
 	f.each("the end", f.queues, (*queueRun).finish)
 }
@@ -119,6 +122,8 @@ func (f *fleet) loseMajority() {
 	})
 }
 
+const jobsAfterFault = 3
+
 // idle causes a fault while all workers wait for jobs. Afterwards they must do new ones.
 func (f *fleet) idle(step string, fault func()) {
 	f.t.Helper()
@@ -135,7 +140,7 @@ func (f *fleet) idle(step string, fault func()) {
 	fault()
 	f.each(step, f.queues, func(q *queueRun) error {
 		// The producer may find its old connection closed.
-		return errors.Join(f.poll(func(context.Context) error { return q.produce(3, plainKind) }), q.await(q.enqueued))
+		return errors.Join(f.poll(func(context.Context) error { return q.produce(jobsAfterFault, plainKind) }), q.await(q.enqueued))
 	})
 }
 

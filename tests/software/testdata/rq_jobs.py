@@ -1,5 +1,6 @@
 """The jobs of an RQ worker and, when run as a program, their producer. See queues_test.go."""
 import os
+import random
 import runpy
 import subprocess
 import sys
@@ -16,8 +17,12 @@ def job(name):
     if name.startswith("retry") and not failed.exists():
         failed.touch()
         raise RuntimeError("the first attempt fails")
+    if name.startswith("busy"):
+        while Path(os.environ["DONE"], "hold").exists():
+            time.sleep(0.02)
+        time.sleep(random.uniform(0.01, 0.03))
     with Path(os.environ["DONE"], name).open("a") as runs:
-        runs.write(".")
+        runs.write(f"{time.time()}\n")
     return name
 
 
@@ -30,6 +35,8 @@ if __name__ == "__main__":
         try:
             if name.startswith("later"):
                 jobs[name] = queue.enqueue_in(timedelta(seconds=1), "rq_jobs.job", name)
+            elif name.startswith("busy"):
+                queue.enqueue("rq_jobs.job", name, job_id=name)
             else:
                 jobs[name] = queue.enqueue("rq_jobs.job", name, retry=Retry(max=2, interval=1))
             print(name, flush=True)

@@ -20,7 +20,11 @@ class Job
       File.write("#{path}.failed", "")
       raise "the first attempt fails"
     end
-    File.write(path, ".", mode: "a")
+    if id.start_with?("busy")
+      sleep 0.02 while File.exist?(File.join(ENV["DONE"], "hold"))
+      sleep rand(0.01..0.03)
+    end
+    File.write(path, "#{Time.now.to_f}\n", mode: "a")
   end
 end
 
