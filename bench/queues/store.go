@@ -1,0 +1,207 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/raftcask/raftcask/internal/rig"
+)
+
+const (
+	// sentinelPort is where the manual's settings ask for the master. raftcask also serves data there.
+	sentinelPort = "7379"
+	redisPort    = "6379"
+
+	sentinelConfig = `port ` + sentinelPort + `
+protected-mode no
+sentinel monitor mymaster 10.0.0.1 ` + redisPort + ` 2
+sentinel down-after-milliseconds mymaster 3000
+sentinel failover-timeout mymaster 6000
+`
+	redisConfig = `protected-mode no
+appendonly yes
+save ""
+repl-diskless-sync-delay 0
+`
+)
+
+// store is three nodes of raftcask, or three Redis servers with a Sentinel beside each.
+type store struct {
+	system           system
+	bin, dir         string
+	network          *network
+	nodes, sentinels [servers]*rig.Process
+	master           host // as of the last call of awaitHealthy
+}
+
+// start launches the servers. The caller must call close, also after an error.
+func (s *store) start(ctx context.Context) error {
+	for h := range host(servers) {
+		if err := os.MkdirAll(s.path(h, ""), 0o700); err != nil {
+			return err
+		}
+		if s.system == sentinel {
+			if err := s.prepareRedis(h); err != nil {
+				return err
+			}
+		}
+		if err := s.startNode(h); err != nil {
+			return err
+		}
+	}
+	return s.awaitHealthy(ctx)
+}
+
+func (s *store) close() {
+	for _, p := range slices.Concat(s.nodes[:], s.sentinels[:]) {
+		if p != nil {
+			_ = p.Kill() // it is a child of this process
+		}
+	}
+}
+
+func (s *store) path(h host, suffix string) string { return filepath.Join(s.dir, h.ip()+suffix) }
+
+// prepareRedis writes the configuration of a Redis, in which the Sentinels later record its role,
+// and starts its Sentinel.
+func (s *store) prepareRedis(h host) error {
+	config := redisConfig
+	if h > 0 {
+		config += "replicaof 10.0.0.1 " + redisPort + "\n"
+	}
+	err := errors.Join(
+		os.WriteFile(s.path(h, ".conf"), []byte(config), 0o600),
+		os.WriteFile(s.path(h, "-sentinel.conf"), []byte(sentinelConfig), 0o600))
+	if err != nil {
+		return err
+	}
+	cmd := s.network.command(h, "redis-server", s.path(h, "-sentinel.conf"), "--sentinel")
+	s.sentinels[h], err = rig.StartLogged(cmd, s.path(h, "-sentinel.log"))
+	return err
+}
+
+func (s *store) startNode(h host) (err error) {
+	args := []string{"redis-server", s.path(h, ".conf"), "--dir", s.path(h, "")}
+	if s.system != sentinel {
+		args = append([]string{
+			s.bin, "serve", "--insecure", "--id", fmt.Sprint("n", h+1), "--data", s.path(h, ""),
+			"--resp-addr", h.ip(), "--peer-addr", h.ip(), "--gossip-addr", h.ip(),
+			"--join", "10.0.0.1,10.0.0.2,10.0.0.3", "--bootstrap-expect", "3",
+		}, s.system.flags()...)
+	}
+	cmd := s.network.command(h, args...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // it may be frozen
+	s.nodes[h], err = rig.StartLogged(cmd, s.path(h, ".log"))
+	return err
+}
+
+// restart stops a server gracefully, and starts it again at once.
+func (s *store) restart(ctx context.Context, h host) error {
+	if err := s.nodes[h].Stop(stepTimeout); err != nil {
+		return err
+	}
+	if err := s.startNode(h); err != nil {
+		return err
+	}
+	return s.awaitHealthy(ctx)
+}
+
+// awaitSuccessor waits until a Sentinel names a new master.
+func (s *store) awaitSuccessor(ctx context.Context) error {
+	return poll(ctx, func() error {
+		named, err := s.namedBy(ctx, (s.master+1)%servers)
+		if err == nil && named == s.master {
+			return errors.New("no other server has become the master")
+		}
+		return err
+	})
+}
+
+// awaitHealthy waits until the store can survive the next failure, and updates master.
+func (s *store) awaitHealthy(ctx context.Context) error {
+	return poll(ctx, func() (err error) {
+		s.master, err = s.namedBy(ctx, 0)
+		for h := host(0); h < servers && err == nil; h++ {
+			err = s.check(ctx, h)
+		}
+		return err
+	})
+}
+
+// check fails unless a server and its Sentinel follow master.
+func (s *store) check(ctx context.Context, h host) error {
+	if named, err := s.namedBy(ctx, h); err != nil || named != s.master {
+		return errors.Join(err, errors.New("the Sentinels do not agree"))
+	}
+	if s.system != sentinel { // a node answers a read only when it has caught up
+		return s.do(ctx, s.dataAddr(h), 0, "LLEN", "none").Err()
+	}
+	role, err := s.do(ctx, s.dataAddr(h), 0, "ROLE").Slice()
+	want := fmt.Sprintf("[slave %s %s connected ", s.master.ip(), redisPort)
+	if h == s.master {
+		want = "[master "
+	}
+	if err != nil || !strings.HasPrefix(fmt.Sprint(role), want) {
+		return errors.Join(err, fmt.Errorf("%s has the role %v", h.ip(), role))
+	}
+	return nil
+}
+
+// namedBy returns the master that a Sentinel names, if that Sentinel knows all other servers.
+func (s *store) namedBy(ctx context.Context, h host) (host, error) {
+	view, err := s.do(ctx, h.addr(sentinelPort), 0, "SENTINEL", "MASTER", "mymaster").StringSlice()
+	if err != nil {
+		return 0, err
+	}
+	field := func(name string) string { return view[slices.Index(view, name)+1] }
+	complete := field("num-slaves") == "2" && field("num-other-sentinels") == "2"
+	for master := range host(servers) {
+		if complete && field("flags") == "master" && field("ip") == master.ip() {
+			return master, nil
+		}
+	}
+	return 0, fmt.Errorf("the Sentinel at %s is not ready: %v", h.ip(), view)
+}
+
+func (s *store) dataAddr(h host) string {
+	if s.system == sentinel {
+		return h.addr(redisPort)
+	}
+	return h.addr(sentinelPort)
+}
+
+// do sends one command on a new connection.
+func (s *store) do(ctx context.Context, addr string, db int, args ...any) *redis.Cmd {
+	client := redis.NewClient(&redis.Options{
+		Addr: addr, DB: db, Dialer: s.network.dial, Protocol: 2, DisableIdentity: true, MaxRetries: -1, DialerRetries: 1,
+	})
+	defer func() { _ = client.Close() }() // the reply has been read
+	return client.Do(ctx, args...)
+}
+
+// poll is rig.Until with longer pauses, because several clusters share the processors.
+func poll(ctx context.Context, ok func() error) error {
+	return rig.Until(ctx, stepTimeout, func() error {
+		err := ok()
+		if err != nil {
+			sleep(ctx, 200*time.Millisecond)
+		}
+		return err
+	})
+}
+
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}
