@@ -56,13 +56,6 @@ func (r *redelivery) measure() []vitals.Queue {
 	return vitals.MergeQueues(r.detector.Queues(), r.sweeper.Queues())
 }
 
-func (r *redelivery) givenUp() uint64 {
-	if r.tracker == nil {
-		return 0
-	}
-	return r.tracker.GivenUp()
-}
-
 // stop must be called before the node is closed.
 func (r *redelivery) stop() {
 	if r.cancel != nil {

@@ -134,7 +134,7 @@ func TestClientThatAlwaysResetsDoesNotGetAJobForEver(t *testing.T) {
 			r.wantList(0, "queue:a", want)
 		}
 		r.wantNoDeliveries()
-		if got := m.server.Load().redelivery.tracker.GivenUp(); got != 4 || !strings.Contains(r.log.String(), "followed by a reset") {
+		if got := r.leader().server.Load().redelivery.sweeper.GivenUp(); got != 4 || !strings.Contains(r.log.String(), "followed by a reset") {
 			r.t.Errorf("%d jobs are counted; want 4, and a warning", got)
 		}
 	})
@@ -309,5 +309,66 @@ func TestJobThatCannotReturnDoesNotFillTheLog(t *testing.T) {
 		if entries := m.node().Group().AppliedIndex() - before; entries > 15 {
 			r.t.Errorf("%d entries in a minute, want one for each try", entries)
 		}
+	})
+}
+
+func TestResetsCountForEachJobAtAllNodesTogether(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, protectQueues, func(r *rack) {
+		for i, want := range []string{"0", "0 1", "1 2"} {
+			r.machines[i].leaveUnread(fmt.Sprint("RPUSH queue:batches ", i), "LPOP queue:batches 100")
+			r.machines[0].leaveUnread("RPUSH queue:equal x", "LPOP queue:equal")
+			time.Sleep(jobsAreBack)
+			r.wantList(0, "queue:batches", want)
+			r.machines[1].dial().send("LPOP queue:equal").gets("x")
+		}
+	})
+}
+
+func TestEarlierExpiryOfItsQueueEndsNoJob(t *testing.T) {
+	t.Parallel()
+	withRack(t, 1, protectQueues, func(r *rack) {
+		m := r.leader()
+		m.leaveUnread("RPUSH queue:prolonged a b", "EXPIRE queue:prolonged 4", "LPOP queue:prolonged")
+		m.dial("EXPIRE queue:prolonged 3600", "LPOP queue:prolonged")
+		m.leaveUnread("RPUSH queue:persisted a b", "EXPIRE queue:persisted 8", "LPOP queue:persisted")
+		m.dial("PERSIST queue:persisted", "LPOP queue:persisted")
+		time.Sleep(jobsAreBack)
+		r.wantList(0, "queue:prolonged", "a")
+		r.wantList(0, "queue:persisted", "a")
+	})
+}
+
+func TestBusyWorkerDoesNotGetALargeJobForEver(t *testing.T) {
+	t.Parallel()
+	withRack(t, 1, protectQueues, func(r *rack) {
+		m := r.leader()
+		for range 3 {
+			m.do(`EVAL "redis.call('rpush', KEYS[1], string.rep('j', 1000000))" 1 queue:a`)
+		}
+		worker := m.dial()
+		for _, want := range []string{":3", ":0"} {
+			worker.send("LPOP queue:a 3")
+			time.Sleep(2 * jobsAreBack)
+			m.dial().send("LLEN queue:a").gets(want)
+			worker.next()
+		}
+	})
+}
+
+func TestWorkerThatQuitsInAnOutageKeepsItsJob(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, protectQueues, func(r *rack) {
+		m := r.roles()
+		worker := m[2].dial("RPUSH queue:a done dropped", "LPOP queue:a")
+		timesOut := m[2].dial("LPOP queue:a")
+		r.kill(m[:2]...)
+		time.Sleep(6 * time.Second)
+		worker.send("QUIT").gets("+OK")
+		_ = timesOut.Close()
+		r.start(m[:2]...)
+		r.awaitWhole()
+		time.Sleep(jobsAreBack)
+		r.wantList(0, "queue:a", "dropped")
 	})
 }

@@ -76,6 +76,11 @@ func TestJobsReturnOverEachKindOfSocket(t *testing.T) {
 			wantReply(t, other.send("LLEN", "queue:kept").read(), ":0")
 			wantReply(t, len(busy.read()), len(long))
 			n.AwaitLog("has reset its connection")
+
+			// A worker that does not read must not hold up a graceful stop.
+			other.send("RPUSH", "queue:kept", long[:150_000]).read()
+			_, _ = io.ReadFull(dial().send("LPOP", "queue:kept").socket, make([]byte, 1))
+			n.Stop()
 		})
 	}
 }

@@ -2,9 +2,10 @@
 // redeliver decides what becomes of each job, and package command carries that out.
 //
 //	key      keyspace.Deliveries id
-//	value    right(1) expiry(varint) len list { len element }*
-//	renewal  an empty record under the key and "+"; its version tells when it was written
+//	value    right(1) expiry(varint) len list len resets { len element }*
+//	renewal  under the key and "+": empty, or one byte after a reset; its version tells its age
 //	id       database(1) counter(8) random(6)
+//	note     keyspace.QueueNotes database(1) kind(1) hash(16); see notes.go
 //	pop      id len { id }* { len list }*     on its way to the leader; see Pop
 //
 // All of these need feature level 7.
@@ -26,10 +27,13 @@ const Command = "delivery"
 const (
 	// Report has the ids of the deliveries that are confirmed, and of those that are renewed.
 	Report = "report"
+	// Reset has the ids of the deliveries whose clients may have read them, and have then sent a reset.
+	Reset = "reset"
 	// Probe only makes a log entry. It waits wherever a Report would wait.
 	Probe = "probe"
 	// Return has an id, and the latest version of its two records as a decimal number. Unless the
-	// delivery was renewed since, it pushes the elements back, and answers the list and their number.
+	// delivery was renewed since, it pushes the elements back, and answers the list, their number, and
+	// the number of those that have reached MaxResets instead.
 	Return = "return"
 )
 
@@ -54,7 +58,7 @@ func (id ID) DB() int { return int(id[0]) }
 // Key returns the key of the Record.
 func (id ID) Key() []byte { return id.RenewalKey()[:len(keyspace.Deliveries)+idBytes] }
 
-// RenewalKey returns the key of the empty record that a node rewrites while a delivery takes long.
+// RenewalKey returns the key of the record that a node rewrites while a delivery takes long.
 func (id ID) RenewalKey() []byte {
 	key := make([]byte, 0, len(keyspace.Deliveries)+idBytes+1)
 	return append(append(append(key, keyspace.Deliveries...), id[:]...), '+')
@@ -95,6 +99,7 @@ type Record struct {
 	Right    bool     // the elements are from the tail
 	ExpireAt int64    // of the list, in ms of the cluster's clock; 0 means never
 	Elements [][]byte // in the order in which they were popped
+	Resets   []byte   // for each element, how many resets have followed its pops; may be empty
 }
 
 // Encode returns the stored form.
@@ -108,7 +113,7 @@ func (r *Record) Encode() []byte {
 		b[0] = 1
 	}
 	b = binary.AppendVarint(b, r.ExpireAt)
-	return appendStrings(appendStrings(b, r.List), r.Elements...)
+	return appendStrings(appendStrings(b, r.List, r.Resets), r.Elements...)
 }
 
 // ParseRecord is the inverse of Encode. The result refers to parts of b.
@@ -121,10 +126,10 @@ func ParseRecord(b []byte) (Record, error) {
 		return Record{}, errMalformed
 	}
 	parts, ok := parseStrings(b[1+n:])
-	if !ok || len(parts) < 2 {
+	if !ok || len(parts) < 3 {
 		return Record{}, errMalformed
 	}
-	return Record{List: parts[0], Right: b[0] == 1, ExpireAt: expireAt, Elements: parts[1:]}, nil
+	return Record{List: parts[0], Right: b[0] == 1, ExpireAt: expireAt, Resets: parts[1], Elements: parts[2:]}, nil
 }
 
 // Pop travels with a command whose elements the leader must keep.

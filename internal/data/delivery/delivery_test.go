@@ -7,13 +7,13 @@ import (
 
 const (
 	storedID     = "\x03\x00\x00\x00\x00\x00\x00\x01\x02random"
-	storedRecord = "\x01\xd0\x0f\x05queue\x03job\x00"
+	storedRecord = "\x01\xd0\x0f\x05queue\x02\x02\x00\x03job\x00"
 	sentPop      = storedID + "\x0f" + storedID + "\x05other"
 )
 
 func TestFormatsOfLevelSevenStay(t *testing.T) {
 	id := NewID(3, 258, [6]byte([]byte("random")))
-	record := Record{List: []byte("queue"), Right: true, ExpireAt: 1000, Elements: [][]byte{[]byte("job"), {}}}
+	record := Record{List: []byte("queue"), Right: true, ExpireAt: 1000, Resets: []byte{2, 0}, Elements: [][]byte{[]byte("job"), {}}}
 	pop := Pop{ID: id, Confirmed: []ID{id}, Except: [][]byte{[]byte("other")}}
 	for want, got := range map[string][]byte{
 		"\x00raftcask:P" + storedID: id.Key(), "\x00raftcask:P" + storedID + "+": id.RenewalKey(),

@@ -21,6 +21,10 @@ type Conn struct {
 	unrendered []*job
 	jobs       []*job // the rendered ones, in order
 	answered   int    // so many of these were sent before the client's last input
+
+	// slow says that the client has gone on reading after a stall. So it was only busy, and would get
+	// the same large job again and again. Tracker.mu guards it.
+	slow bool
 }
 
 // NewConn returns the tracker's part for one client. Any goroutine may call progress.
@@ -109,15 +113,13 @@ func (c *Conn) endPop(j *job, call *command.Call, reply command.Reply) {
 	if len(j.pop.Except) > 0 && !c.t.cfg.Patterns.Match(list) {
 		popped = nil
 	}
-	elements := c.t.resets.identify(call.DB, list, popped)
 	c.t.mu.Lock()
 	defer c.t.mu.Unlock()
-	if len(elements) == 0 {
+	if len(popped) == 0 {
 		j.state = over
 		return
 	}
-	c.t.resets.recall(elements)
-	j.list, j.elements = string(list), elements
+	j.list = string(list)
 	c.unrendered = append(c.unrendered, j)
 }
 
@@ -182,8 +184,13 @@ const (
 	Reset             // a read has met a reset
 )
 
-// closeTime limits how long a connection that has ended stays open for its last replies.
-const closeTime = 30 * time.Second
+// closeTime returns how long a connection that has ended may stay open for its last replies.
+func (c *Conn) closeTime() time.Duration {
+	if c.t.Draining() {
+		return 500 * time.Millisecond // enough for a delayed acknowledgement
+	}
+	return 30 * time.Second
+}
 
 // Close must be called before the socket is closed. After an orderly end it waits for a moment,
 // because a client that has left a reply unread follows up with a reset.
@@ -191,30 +198,34 @@ func (c *Conn) Close(ctx context.Context, end End) {
 	if c == nil || len(c.jobs)+len(c.unrendered) == 0 {
 		return
 	}
+	defer c.abandon(end)
 	began := time.Now()
 	c.observe(c.jobs)
-	if end == Quit { // the client has read these replies, even if it resets the connection now
-		c.accept(c.jobs[:c.answered], began, true)
+	switch end {
+	case Failed, Reset:
+		return
+	case Quit: // the client has read these replies, even if it resets the connection now
+		c.move(c.jobs[:c.answered], delivered, (*job).arrived)
+	case Closed:
+		c.move(c.jobs, over, func(j *job) bool { return j.arrived() && began.Sub(j.arrivedAt) >= doubtTime })
 	}
-	for (end == Closed || end == Quit) && c.underway() && time.Since(began) < closeTime && ctx.Err() == nil {
+	for c.underway() && time.Since(began) < c.closeTime() && ctx.Err() == nil {
 		wait.For(ctx, tick)
 		c.observe(c.jobs)
-		c.accept(c.jobs, began, false)
+		c.move(c.jobs, delivered, func(j *job) bool { return j.arrived() && !j.broken() })
 	}
-	c.abandon(end)
+	if c.t.Draining() && c.addr.Network() == "unix" { // what is written stays readable after the close
+		c.move(c.jobs, delivered, func(j *job) bool { return j.last.Written >= j.end && !j.broken() })
+	}
 }
 
-// accept counts the jobs that have arrived as delivered, because their client has left at a time.
-func (c *Conn) accept(jobs []*job, left time.Time, evenBroken bool) {
+// move gives a state to those of the rendered jobs for which a condition holds.
+func (c *Conn) move(jobs []*job, to state, holds func(*job) bool) {
 	c.t.mu.Lock()
 	defer c.t.mu.Unlock()
 	for _, j := range jobs {
-		switch {
-		case j.state != rendered, !j.arrived(), j.broken() && !evenBroken:
-		case left.Sub(j.arrivedAt) < doubtTime:
-			j.state = delivered
-		default:
-			j.state = over
+		if j.state == rendered && holds(j) {
+			j.state = to
 		}
 	}
 }
@@ -228,28 +239,19 @@ func (c *Conn) underway() bool {
 
 // abandon leaves the jobs that are not delivered to return.
 func (c *Conn) abandon(end End) {
-	var returning, givenUp *job
+	var lastReset *job
 	c.t.mu.Lock()
 	for _, j := range slices.Concat(c.jobs, c.unrendered) {
 		switch {
-		case j.state >= delivered:
-		case !j.resetAfterReply(end):
+		case j.resetAfterReply(end):
+			j.state, lastReset = reset, j
+		case j.state < delivered:
 			j.state = over
-		case exhausted(j.elements):
-			j.state, givenUp = delivered, j
-			c.t.givenUp.Add(uint64(len(j.elements)))
-		default:
-			j.state, returning = over, j
-			c.t.resets.note(j.elements)
 		}
 	}
 	c.t.mu.Unlock()
 	c.jobs, c.unrendered, c.answered = nil, nil, 0
-	if returning != nil {
-		c.t.cfg.Log.Info("a client has reset its connection just after a pop, so the job returns to its queue", "queue", returning.list, "client", c.addr)
-	}
-	if givenUp != nil {
-		c.t.cfg.Log.Warn("each pop of a job was followed by a reset, so the job now counts as delivered: let the client keep its connection, or send QUIT",
-			"queue", givenUp.list, "client", c.addr, "pops", maxResets)
+	if lastReset != nil {
+		c.t.cfg.Log.Info("a client has reset its connection just after a pop, and may not have read the job", "queue", lastReset.list, "client", c.addr)
 	}
 }

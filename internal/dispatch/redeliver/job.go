@@ -19,6 +19,8 @@ const (
 	// maxUnreadBytes is how far a living client may stay behind for longer than that. A busy worker
 	// reads its next job late, but a stuck one must not keep any amount of work from the others.
 	maxUnreadBytes = 1 << 20
+	// maxOvertakenBytes is how much of a reply a client may have read without acknowledging it.
+	maxOvertakenBytes = 256 << 10
 )
 
 // Progress says how far the replies of a connection have come. Positions count their bytes.
@@ -36,6 +38,7 @@ const (
 	popping   state = iota // the pop runs, or its reply waits for those of other commands
 	rendered               // the reply is on its way, or the client may still drop the job
 	delivered              // the leader must be told, whatever happens to the connection
+	reset                  // the leader must be told of that; see delivery.MaxResets
 	over                   // the record is deleted, or is left to return
 )
 
@@ -46,7 +49,6 @@ type job struct {
 
 	state      state
 	list       string
-	elements   []element
 	confirming bool      // a pop or a report has the confirmation
 	reportedAt time.Time // when the leader was last told of the job
 
@@ -64,13 +66,16 @@ func (j *job) broken() bool  { return j.last.Reset || j.last.Closed }
 
 // observe takes in the progress of a rendered reply.
 func (j *job) observe(p Progress, now time.Time) {
+	if !j.arrived() && p.Acked > j.last.Acked && j.observedAt.Sub(j.movedAt) >= stallTime {
+		j.conn.slow = true
+	}
 	switch {
 	case j.arrived():
 		j.held += min(now.Sub(j.observedAt), longestTick)
 	case p.Closed:
 	case p.Acked >= j.end:
 		j.arrivedAt = j.observedAt
-	case p.Acked != j.last.Acked, !p.Silent && j.end-p.Acked <= maxUnreadBytes:
+	case p.Acked != j.last.Acked, !p.Silent && (j.conn.slow || j.end-p.Acked <= maxUnreadBytes):
 		j.movedAt = now
 	}
 	p.Reset = p.Reset || j.last.Reset // a socket may report it only once
@@ -80,9 +85,9 @@ func (j *job) observe(p Progress, now time.Time) {
 	}
 }
 
-// confirmable reports whether the record can be deleted.
+// confirmable reports whether the leader must be told how the delivery has ended.
 func (j *job) confirmable() bool {
-	return j.state == delivered || j.state == rendered && j.held >= startTime && !j.broken()
+	return j.state == delivered || j.state == reset || j.state == rendered && j.held >= startTime && !j.broken()
 }
 
 // alive reports whether the job must not return yet.
@@ -98,6 +103,16 @@ func (j *job) alive(now time.Time) bool {
 func (j *job) endConfirmation(applied bool) {
 	j.confirming, j.held = false, 0
 	if applied {
-		j.state, j.elements = over, nil
+		j.state = over
 	}
+}
+
+// resetAfterReply reports whether the client may have read the job before it broke the connection.
+// A reset can overtake the acknowledgement. A client that has closed its side before the reply came
+// answers it with a reset too, but has certainly not read it.
+func (j *job) resetAfterReply(end End) bool {
+	if j.state != rendered || j.last.Written < j.end || j.end-j.last.Acked > maxOvertakenBytes {
+		return false
+	}
+	return end == Reset || j.last.Reset && (j.arrived() || end == Quit)
 }

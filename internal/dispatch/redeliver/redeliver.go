@@ -64,19 +64,17 @@ type Tracker struct {
 	random   [6]byte
 	work     wait.Signal
 	draining atomic.Bool
-	givenUp  atomic.Uint64
 
 	mu         sync.Mutex // guards the fields below, and all jobs
 	counter    uint64
 	jobs       []*job // may have some that are over
-	resets     resets
-	reports    int // that are on their way
+	reports    int    // that are on their way
 	reportedAt time.Time
 }
 
 // New returns a tracker. The caller must call Run.
 func New(cfg Config) *Tracker {
-	t := &Tracker{cfg: cfg, work: wait.NewSignal(), counter: uint64(time.Now().UnixMicro()), resets: newResets()}
+	t := &Tracker{cfg: cfg, work: wait.NewSignal(), counter: uint64(time.Now().UnixMicro())}
 	_, _ = rand.Read(t.random[:]) // never fails
 	return t
 }
@@ -129,9 +127,6 @@ func (t *Tracker) match(call *command.Call) (covered bool, others [][]byte) {
 	}
 	return covered, others
 }
-
-// GivenUp counts the elements that have not returned, because their clients always reset.
-func (t *Tracker) GivenUp() uint64 { return t.givenUp.Load() }
 
 // Run confirms and renews deliveries until ctx ends. It sleeps while there are none.
 func (t *Tracker) Run(ctx context.Context) {
@@ -199,8 +194,20 @@ func (t *Tracker) beginReport() (confirmed, renewed []*job) {
 
 func (t *Tracker) report(ctx context.Context, confirmed, renewed []*job) {
 	var calls []command.Call
-	for some := range slices.Chunk(confirmed, maxIDs) {
-		calls = append(calls, newCall(delivery.Report, joinIDs(some), nil))
+	byForm := map[string][]*job{}
+	t.mu.Lock()
+	for _, j := range confirmed {
+		form := delivery.Report
+		if j.state == reset {
+			form = delivery.Reset
+		}
+		byForm[form] = append(byForm[form], j)
+	}
+	t.mu.Unlock()
+	for form, jobs := range byForm {
+		for some := range slices.Chunk(jobs, maxIDs) {
+			calls = append(calls, newCall(form, joinIDs(some), nil))
+		}
 	}
 	for some := range slices.Chunk(renewed, maxIDs) {
 		calls = append(calls, newCall(delivery.Report, nil, joinIDs(some)))

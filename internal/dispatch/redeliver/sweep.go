@@ -37,8 +37,8 @@ type Sweeper struct {
 	Log   *slog.Logger
 
 	counts
-	returned atomic.Uint64
-	records  map[delivery.ID]record // owned by Run
+	returned, givenUp atomic.Uint64
+	records           map[delivery.ID]record // owned by Run
 }
 
 // Store is the node's own data.
@@ -57,6 +57,9 @@ type record struct {
 
 // Returned counts the elements that this node has pushed back.
 func (s *Sweeper) Returned() uint64 { return s.returned.Load() }
+
+// GivenUp counts the elements that have not returned, because their clients always reset.
+func (s *Sweeper) GivenUp() uint64 { return s.givenUp.Load() }
 
 // Run sweeps until ctx ends.
 func (s *Sweeper) Run(ctx context.Context) {
@@ -169,8 +172,18 @@ func (s *Sweeper) pushBack(ctx context.Context, ids []delivery.ID) {
 func (s *Sweeper) count(ids []delivery.ID, replies []command.Reply) {
 	returned := map[listName]int64{}
 	for i, reply := range replies {
-		if pair := reply.Elems(); len(pair) == 2 {
-			returned[nameOf(ids[i].DB(), pair[0].Bytes())] += pair[1].Int()
+		parts := reply.Elems()
+		if len(parts) != 3 {
+			continue
+		}
+		q := nameOf(ids[i].DB(), parts[0].Bytes())
+		if jobs := parts[1].Int(); jobs > 0 {
+			returned[q] += jobs
+		}
+		if jobs := parts[2].Int(); jobs > 0 {
+			s.givenUp.Add(uint64(jobs))
+			s.Log.Warn("three pops of a job were followed by a reset, so it now counts as delivered: let the client keep its connection, or send QUIT",
+				"queue", q.key, "db", q.db, "jobs", jobs)
 		}
 	}
 	for q, jobs := range returned {

@@ -32,7 +32,6 @@ type Sources struct {
 
 	Sweeper     *redeliver.Sweeper
 	Unprotected *redeliver.Detector
-	JobsGivenUp func() uint64
 }
 
 // NewRegistry returns a registry with the standard metrics of a Go process, and those of raft and

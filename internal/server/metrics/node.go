@@ -61,7 +61,7 @@ func (s nodeCollector) Collect(to chan<- prometheus.Metric) {
 	add(gauge, "unprotected_queues", "Queues of Sidekiq, Celery or RQ that clients of this node have popped in the last day, and that --redeliver does not match.", nil, float64(len(s.Unprotected.Queues())))
 	add(gauge, "jobs_unconfirmed", "Popped jobs that are kept until their worker has them (--redeliver). Only the leader counts them.", group, float64(s.Sweeper.Unconfirmed()))
 	add(counter, "jobs_returned_total", "Unconfirmed jobs that this node has pushed back to their queues as the leader. They may run twice.", group, float64(s.Sweeper.Returned()))
-	add(counter, "jobs_given_up_total", "Jobs that have stopped returning, because a client of this node reset its connection after each pop.", nil, float64(s.JobsGivenUp()))
+	add(counter, "jobs_given_up_total", "Jobs that this node has stopped returning as the leader, because a client reset its connection after each pop.", nil, float64(s.Sweeper.GivenUp()))
 	long := s.Long()
 	add(counter, "long_commands_total", "Commands, transactions and scripts that ran as long commands, concurrently with other writes.", group, float64(counters.LongCommands.Load()))
 	add(gauge, "long_command_seconds", "How long the present long command has been running; 0: there is none. INFO long names it.", group, long.Running.Seconds())
