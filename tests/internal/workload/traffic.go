@@ -16,6 +16,8 @@
 // Three stories (stories.go) have checkers of their own: watchers and subscribers get exactly the
 // committed writes (events.go), no two leases hold one key (leases.go), and no job is lost or taken
 // twice (jobs.go). The tests give each checker wrong histories, which it must refuse.
+//
+// Workers (workers.go) run beside the traffic, on queues that --redeliver protects.
 package workload
 
 import (

@@ -1,0 +1,211 @@
+package workload
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/raftcask/raftcask/tests/integration/harness"
+)
+
+// ProtectedQueues is the value of --redeliver that Workers needs.
+const ProtectedQueues = "protected/*"
+
+const (
+	// longestJob is more than twice the time after which an unconfirmed job returns.
+	longestJob = 12 * time.Second
+	// workerTimeout is longer than --leader-wait, so that a slow node breaks no connection.
+	workerTimeout = 40 * time.Second
+)
+
+// plainPops has all six kinds. No reply reaches the 4 KiB from which full disks end the protection.
+var plainPops = []string{
+	"LPOP $a", "RPOP $a", "LPOP $a 2", "RPOP $a 3", "LMPOP 2 $a $b LEFT", "LMPOP 2 unprotected $a RIGHT COUNT 2",
+	"BLPOP $a 1", "BLPOP unprotected $a $b 0.1", "BRPOP $a $b 2", "BRPOP $a 0.1", "BLMPOP 1 2 $a $b LEFT COUNT 3", "BLMPOP 1 1 $a RIGHT",
+}
+
+// Workers has a producer and two workers for each node. They share two protected queues, and use
+// plain pops, as Sidekiq, Celery and RQ do. The cluster must have feature level 7.
+//
+// Unlike Traffic, it leaves the verdict to its caller, who knows the faults: call StopProducers,
+// wait until Drained returns nil, call Stop, and find a cause for each job that Arrivals has twice.
+type Workers struct {
+	queues               [2]string
+	pace                 time.Duration
+	producing, working   context.Context
+	endPushes, endPops   context.CancelFunc
+	producers, consumers sync.WaitGroup
+	lastJob              atomic.Int64
+
+	mu      sync.Mutex
+	pushed  map[string]harness.Outcome
+	arrived map[string][]Arrival
+}
+
+// Arrival is a pop that has given a job to a worker.
+type Arrival struct {
+	Job, Pop       string
+	Node           int // an index of Options.Addrs
+	Sent, Answered time.Time
+}
+
+// StartWorkers uses Addrs, Dial and Pace of the options, and needs all three. The name, a word, sets
+// the queues apart from those of other calls.
+func StartWorkers(name string, o Options, rng *rand.Rand) *Workers {
+	prefix := strings.Replace(ProtectedQueues, "*", name, 1)
+	w := &Workers{
+		queues: [2]string{prefix + "/a", prefix + "/b"}, pace: o.Pace,
+		pushed: map[string]harness.Outcome{}, arrived: map[string][]Arrival{},
+	}
+	w.working, w.endPops = context.WithCancel(context.Background())
+	w.producing, w.endPushes = context.WithCancel(w.working)
+	for node, addr := range o.Addrs {
+		seed := rng.Uint64()
+		w.producers.Go(func() { w.produce(&rawCaller{addr: addr, open: o.Dial}, rand.New(rand.NewPCG(seed, 0))) })
+		for i, slow := range []bool{false, true} {
+			w.consumers.Go(func() {
+				w.work(node, slow, &rawCaller{addr: addr, open: o.Dial}, rand.New(rand.NewPCG(seed, uint64(1+i))))
+			})
+		}
+	}
+	return w
+}
+
+func (w *Workers) produce(c caller, rng *rand.Rand) {
+	defer c.close()
+	for w.producing.Err() == nil {
+		args := []string{[]string{"LPUSH", "RPUSH"}[rng.IntN(2)], w.queues[rng.IntN(2)]}
+		for range 1 + rng.IntN(3) {
+			args = append(args, fmt.Sprint("job-", w.lastJob.Add(1)))
+		}
+		got := askPatiently(c, args)[0]
+		if _, failed := got.reply.(harness.RedisError); failed {
+			got.outcome = harness.NotApplied
+		}
+		w.mu.Lock()
+		for _, job := range args[2:] {
+			w.pushed[job] = got.outcome
+		}
+		w.mu.Unlock()
+		harness.Sleep(w.producing, harness.RandomDuration(rng, 8*w.pace))
+	}
+}
+
+// work sometimes sends two pops together, and sometimes disconnects as soon as it has its reply.
+func (w *Workers) work(node int, slow bool, c caller, rng *rand.Rand) {
+	defer c.close()
+	for w.working.Err() == nil {
+		pops, sent, jobs := [][]string{w.SomePop(rng)}, time.Now(), 0
+		if rng.IntN(8) == 0 {
+			pops = append(pops, w.SomePop(rng))
+		}
+		for i, got := range askPatiently(c, pops...) {
+			jobs += w.take(got.reply, Arrival{Pop: strings.Join(pops[i], " "), Node: node, Sent: sent, Answered: time.Now()})
+		}
+		if rng.IntN(20) == 0 {
+			c.close()
+		}
+		pause := 2 * w.pace
+		if slow && jobs > 0 {
+			pause = longestJob >> rng.IntN(4)
+		}
+		harness.Sleep(w.working, harness.RandomDuration(rng, pause))
+	}
+}
+
+func askPatiently(c caller, commands ...[]string) []answer {
+	ctx, cancel := context.WithTimeout(context.Background(), workerTimeout)
+	defer cancel()
+	return c.call(ctx, commands...)
+}
+
+func (w *Workers) take(reply any, a Arrival) (jobs int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, a.Job = range leaves(reply) {
+		if !slices.Contains(w.queues[:], a.Job) {
+			w.arrived[a.Job] = append(w.arrived[a.Job], a)
+			jobs++
+		}
+	}
+	return jobs
+}
+
+// SomePop returns a command that takes jobs from the queues.
+func (w *Workers) SomePop(rng *rand.Rand) []string {
+	first := rng.IntN(2)
+	keys := strings.NewReplacer("$a", w.queues[first], "$b", w.queues[1-first])
+	return strings.Fields(keys.Replace(plainPops[rng.IntN(len(plainPops))]))
+}
+
+// StopProducers waits for the last pushes. The workers go on.
+func (w *Workers) StopProducers() {
+	w.endPushes()
+	w.producers.Wait()
+}
+
+// Stop ends all clients. Each reads its last reply first.
+func (w *Workers) Stop() {
+	w.endPops()
+	w.producers.Wait()
+	w.consumers.Wait()
+}
+
+// Drained returns nil if each acknowledged job has arrived, and none that was refused or never
+// pushed. The producers must have stopped.
+func (w *Workers) Drained() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	var missing, unexpected []string
+	for job, outcome := range w.pushed {
+		if outcome == harness.Acknowledged && w.arrived[job] == nil {
+			missing = append(missing, job)
+		}
+	}
+	for job := range w.arrived {
+		if outcome, pushed := w.pushed[job]; !pushed || outcome == harness.NotApplied {
+			unexpected = append(unexpected, job)
+		}
+	}
+	return errors.Join(jobsError(missing, "were acknowledged, and have reached no worker"), jobsError(unexpected, "have arrived without a push"))
+}
+
+func jobsError(jobs []string, what string) error {
+	if len(jobs) == 0 {
+		return nil
+	}
+	slices.Sort(jobs)
+	return fmt.Errorf("%d jobs %s: %v", len(jobs), what, jobs[:min(len(jobs), 10)])
+}
+
+// Arrivals returns, for each job that has arrived, its arrivals in the order of their answers.
+func (w *Workers) Arrivals() (byJob [][]Arrival) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, job := range slices.Sorted(maps.Keys(w.arrived)) {
+		byJob = append(byJob, w.arrived[job])
+	}
+	return byJob
+}
+
+// Unexplained reports whether a job has arrived more often than failures explain. Each arrival but
+// one needs a failure at its node, between its pop and the job's last arrival. That one need not be
+// the last, because a reply can be on its way while the job returns and reaches another worker.
+func Unexplained(arrivals []Arrival, failed func(node int, from, to time.Time) bool) bool {
+	sound := 0
+	for i, a := range arrivals {
+		last := arrivals[len(arrivals)-1]
+		mayHaveReturned := i < len(arrivals)-1 || i > 0 && a.Sent.Before(arrivals[i-1].Answered)
+		if !mayHaveReturned || !failed(a.Node, a.Sent, last.Answered) {
+			sound++
+		}
+	}
+	return sound > 1
+}
