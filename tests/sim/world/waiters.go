@@ -105,6 +105,9 @@ func (q *queue) add(elements int) (ok bool) {
 func (q *queue) startWaiter(m *machine) {
 	c := plain{net: q.net, addr: m.at(respPort)}
 	id, err := c.do(time.Second, "CLIENT", "ID")
+	if err == nil && oneIn(3) { // the commands of such a client name their writer
+		_, err = c.do(time.Second, "CLIENT", "TRACKING", "ON", "NOLOOP")
+	}
 	if err != nil {
 		return
 	}
