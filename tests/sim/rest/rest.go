@@ -26,7 +26,7 @@ import (
 const module = "github.com/raftcask/raftcask/"
 
 var (
-	holdingName = regexp.MustCompile(`(?i)(wait(ing|ers|s)|queued?|pending|inFlight|held|holds|blocked|parked|running|taken|claimed|clients|watch(es|ers)|subscri(bers|ptions)|calls)$`)
+	holdingName = regexp.MustCompile(`(?i)(wait(ing|ers|s)|queued?|pending|inFlight|held|holds|blocked|parked|running|taken|claimed|clients|watch(es|ers)|subscri(bers|ptions)|calls|jobs)$`)
 	holderType  = regexp.MustCompile(`(?i)(queue|gate|lane|budget|waiting)s?$`)
 	limitName   = regexp.MustCompile(`^(max|most)[A-Z]`)
 	sizeName    = regexp.MustCompile(`(?i)(bytes|messages|requests|renewals|ops|open)$`)

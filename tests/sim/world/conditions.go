@@ -35,8 +35,12 @@ func (m *machine) only() nodes { return 1 << m.index }
 
 // marks count the faults of a machine.
 type marks struct {
-	faults atomic.Int32
-	silent atomic.Int32 // of these, the ones that leave clients without an answer or an error
+	faults   atomic.Int32
+	silent   atomic.Int32 // of these, the ones that leave clients without an answer or an error
+	failures atomic.Int32 // and the ones that are not mild
+
+	stopped moment // the node has stopped in order
+	dropped moment // it has ended in another way, or the operator has disconnected its clients
 }
 
 // witness has the state of a node's witness.
@@ -84,8 +88,9 @@ func (x *witness) serves(limit time.Duration) bool {
 type sample struct {
 	at                      time.Time
 	serving, faulty, silent nodes
-	began, ended            int  // faults, since the last tick
-	paused                  bool // a node holds writes for CLIENT PAUSE
+	failing, stopping       nodes // see noteFailure
+	began, ended            int   // faults, since the last tick
+	paused                  bool  // a node holds writes for CLIENT PAUSE
 	// timeInDoubt: keys may live too long, as the guarantees say. The machines of a majority have
 	// restarted while a wall clock was wrong, and it is still wrong.
 	timeInDoubt   bool
@@ -118,6 +123,7 @@ func (w *world) sample() {
 		if p := m.process.Load(); m.marks.faults.Load() > 0 || p != nil && p.hurt() {
 			s.faulty |= m.only()
 		}
+		m.noteFailure(&s)
 		if m.marks.silent.Load() > 0 {
 			s.silent |= m.only()
 		}

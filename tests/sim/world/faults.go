@@ -21,6 +21,7 @@ type fault struct {
 	peers      bool // it needs a second machine
 	silent     bool // clients of the machine get neither an answer nor an error
 	sick       bool // the node may stop by itself
+	mild       bool // it is no cause for a job to come twice
 	reboots    bool // the machine loses its uptime
 	spreads    bool // it hits other machines too, so it cannot last beside a healthy majority
 	names      bool // it needs nodes with host names
@@ -51,7 +52,7 @@ var faults = []fault{
 		return all(m.w.net.Cut(m.addr, other.addr), other.mark(fault{}))
 	}},
 	{name: "all links cut", voters: 3, spreads: true, strike: func(m *machine) func() {
-		return m.toOthers(func(other *machine) func() { return other.isolate(true, true) })
+		return m.toOthers(func(other *machine) func() { return all(other.isolate(true, true), other.markFailure()) })
 	}},
 	{name: "peers refuse it", peers: true, strike: func(m *machine) func() {
 		return m.toOthers(func(other *machine) func() { return m.w.net.Refuse(m.addr, other.addr) })
@@ -59,7 +60,7 @@ var faults = []fault{
 	{name: "seems dead to its peers", peers: true, strike: func(m *machine) func() {
 		return m.toOthers(func(other *machine) func() { return m.w.net.Refuse(other.addr, m.addr) })
 	}},
-	{name: "gossip blocked", peers: true, strike: func(m *machine) func() {
+	{name: "gossip blocked", mild: true, peers: true, strike: func(m *machine) func() {
 		block := func(from, to *machine) func() {
 			return m.w.net.Block(from.addr, netip.AddrPortFrom(to.addr, gossipPort))
 		}
@@ -75,9 +76,9 @@ var faults = []fault{
 	{name: noNames, names: true, spreads: true, strike: loseNameServer},
 	{name: newAddress, names: true, strike: moveName},
 
-	{name: "slow disk", needsExact: true, strike: func(m *machine) func() { return m.slowDisk(upTo(30 * time.Millisecond << rand.IntN(7))) }},
+	{name: "slow disk", mild: true, needsExact: true, strike: func(m *machine) func() { return m.slowDisk(upTo(30 * time.Millisecond << rand.IntN(7))) }},
 	{name: "hanging disk", sick: true, needsExact: true, strike: func(m *machine) func() { return m.slowDisk(time.Hour) }},
-	{name: stutter, needsExact: true, strike: stutterDisk},
+	{name: stutter, mild: true, needsExact: true, strike: stutterDisk},
 	{name: "full disk", sick: true, strike: fillDisk},
 	{name: "no space now and then", sick: true, strike: func(m *machine) func() {
 		m.w.compacted.Store(true)
@@ -96,14 +97,14 @@ var faults = []fault{
 	{name: "two bad disks", voters: 3, spreads: true, strike: spoil(twoBadDisks, (*machine).mayShareDamage)},
 	{name: "empty disk", voters: 3, spreads: true, strike: spoil(emptyDisk, (*machine).isSoonReplaced)},
 
-	{name: wrongClock, voters: 3, strike: setClock},
-	{name: "raft restarted", strike: func(m *machine) func() { m.inside(groupHooks.RestartRaft); return func() {} }},
-	{name: "snapshot", strike: func(m *machine) func() {
+	{name: wrongClock, mild: true, voters: 3, strike: setClock},
+	{name: "raft restarted", mild: true, strike: func(m *machine) func() { m.inside(groupHooks.RestartRaft); return func() {} }},
+	{name: "snapshot", mild: true, strike: func(m *machine) func() {
 		m.snapshot(rand.Uint64N(60))
 		return func() {}
 	}},
 	{name: "answers lost after a snapshot", voters: 3, spreads: true, strike: loseAnswersAfterSnapshot},
-	{name: "voters exchanged", voters: 3, spreads: true, strike: exchangeVoters},
+	{name: "voters exchanged", mild: true, voters: 3, spreads: true, strike: exchangeVoters},
 
 	{name: lostZone, silent: true, reboots: true, spreads: true, strike: cutPowerOfZone},
 	{name: isolatedZone, spreads: true, strike: isolateZone},
@@ -213,6 +214,9 @@ func (m *machine) mark(f fault) (unmark func()) {
 		if m.marks.faults.Add(n); f.silent {
 			m.marks.silent.Add(n)
 		}
+		if !f.mild {
+			m.marks.failures.Add(n)
+		}
 		if f.sick {
 			m.drive.sick.Add(n)
 			m.drive.sickUntil.Store(time.Now().UnixNano())
@@ -220,6 +224,12 @@ func (m *machine) mark(f fault) (unmark func()) {
 	}
 	add(1)
 	return func() { time.AfterFunc(2*tickTime, func() { add(-1) }) } // so that a sample sees it
+}
+
+// markFailure tells only the judge of repeated jobs that the machine has a fault.
+func (m *machine) markFailure() (unmark func()) {
+	m.marks.failures.Add(1)
+	return func() { m.marks.failures.Add(-1) }
 }
 
 // all returns a function that calls all of these.

@@ -76,6 +76,9 @@ func (p *plan) narrow() {
 	p.programs, p.fillsMemory = []kind{{"commands", sendCommands}}, rng.IntN(3) > 0
 	if p.focus == onEtcd {
 		p.programs, p.fillsMemory = []kind{{"etcd keys", useEtcdKeys}}, rng.IntN(5) == 0
+		if turns(p.seed/6).of(plainPops.name, 2) { // they meet the pressures here, where nobody flushes
+			p.programs = append(p.programs, plainPops)
+		}
 	}
 }
 

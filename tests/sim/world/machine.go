@@ -14,11 +14,13 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
 	"github.com/raftcask/raftcask/internal/server"
 	"github.com/raftcask/raftcask/internal/sys/host"
 	"github.com/raftcask/raftcask/internal/sys/network/simnet"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 	"github.com/raftcask/raftcask/internal/sys/vitals"
+	"github.com/raftcask/raftcask/tests/internal/workload"
 	"github.com/raftcask/raftcask/tests/sim/goruntime"
 	"github.com/raftcask/raftcask/tests/sim/model"
 )
@@ -134,6 +136,7 @@ type process struct {
 	acked  chan struct{} // asks for a look at the disks
 
 	unsynced unsynced
+	stopped  atomic.Bool                   // it has stopped in order
 	stopping atomic.Pointer[bitcask.Store] // of a node that stops in order, and may still commit
 }
 
@@ -177,6 +180,9 @@ func (p *process) configLocked() server.Config {
 	if p.settings.shipped {
 		cfg.Limits.SnapshotBytes, cfg.Limits.TrailingBytes, cfg.Engine.SegmentBytes, cfg.LeaderWait = 0, 0, 8<<20, shippedLeaderWait
 	}
+	if plan.redelivers() {
+		cfg.Redeliver = must(redeliver.ParsePatterns(workload.ProtectedQueues))
+	}
 	if plan.hostNames {
 		cfg.Peer.Advertise = fmt.Sprint(p.hostName(), ":", peerPort)
 	}
@@ -217,6 +223,7 @@ func (p *process) main(cfg server.Config) {
 			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 			defer cancel()
 			err = s.Stop(ctx)
+			p.stopped.Store(err == nil)
 		}
 	}
 	switch {
@@ -240,6 +247,11 @@ func (p *process) end(power bool) {
 	defer p.mu.Unlock()
 	if p.dead.Swap(true) {
 		return
+	}
+	if p.stopped.Load() {
+		p.marks.stopped.note()
+	} else {
+		p.marks.dropped.note()
 	}
 	p.owner.Set(goruntime.Dead)
 	p.stop() // without the changed runtime, the node stops by itself, where nobody sees it

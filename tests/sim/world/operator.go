@@ -67,7 +67,9 @@ var commands = []command{
 		return w.send(m, "CLIENT", "PAUSE", strconv.FormatInt(pause.Milliseconds(), 10), "WRITE")
 	}},
 	{name: "disconnect clients", do: func(w *world) bool {
-		return w.send(w.anyMachine(), "CLIENT", "KILL", "TYPE", []string{"normal", "pubsub"}[rand.IntN(2)])
+		m := w.anyMachine()
+		defer m.marks.dropped.note()
+		return w.send(m, "CLIENT", "KILL", "TYPE", []string{"normal", "pubsub"}[rand.IntN(2)])
 	}},
 	{name: "flush scripts", do: func(w *world) bool { return w.send(w.anyMachine(), "SCRIPT", "FLUSH") }},
 	{name: "flush another database", do: (*world).flushOther},
@@ -254,7 +256,7 @@ func (w *world) restartAll() bool {
 		w.note("", "OPERATOR restart %s", m.name)
 		m.locked(func() { m.settings.maxLevel = keyspace.KnownLevel })
 		if w.plan.voters == 1 {
-			time.AfterFunc(3*time.Second, m.mark(fault{})) // nobody can stand in
+			time.AfterFunc(3*time.Second, m.mark(fault{mild: true})) // nobody can stand in
 		}
 		if p := m.process.Load(); p != nil {
 			p.stop()

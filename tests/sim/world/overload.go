@@ -103,6 +103,7 @@ func (w *world) writeInBulk() bool {
 		}
 	}
 
+	workers := t.startWorkers()
 	at := [][]*machine{{leader}, {leader}, {leader.other()}, w.machines}[rand.IntN(4)]
 	value := noise(16 << 10 << rand.IntN(2))
 	writers := rate * int(bulkBacklog.Seconds()) / len(value)
@@ -118,6 +119,7 @@ func (w *world) writeInBulk() bool {
 	time.Sleep(bulkTime)
 	t.end()
 	judge(w.progress.term.Load() != term, "the load has caused an election")
+	workers.finish()
 	w.send(leader, "DEL", "bulk")
 	return w.await(comesBack, "all nodes are ready after the bulk writers", w.allReady)
 }

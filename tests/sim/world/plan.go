@@ -144,6 +144,9 @@ func (p *plan) timeMayBeLost() bool {
 		slices.ContainsFunc(p.faults, func(f fault) bool { return f.reboots })
 }
 
+// redelivers reports whether the nodes have --redeliver.
+func (p *plan) redelivers() bool { return p.focus == onPrograms || p.focus == onEtcd }
+
 // hasLoad reports whether a program overloads the cluster on purpose.
 func (p *plan) hasLoad() bool {
 	return slices.ContainsFunc(p.programs, func(k kind) bool { return k.name == slowScripts || k.name == greedyClient })

@@ -69,6 +69,7 @@ var focusedKinds = []kind{
 	{"waiters", waitForElements},
 	{"sequences", sendSequences},
 	{"dialogs", playDialogs},
+	plainPops,
 }
 
 // program is a client on a computer of its own.

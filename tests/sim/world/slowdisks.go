@@ -63,6 +63,7 @@ func (w *world) slowDisks() bool {
 	}
 	s.hold("the SDK", s.holdLock, s.judgeHolder)
 	s.hold("etcd's client", s.holdLease, s.judgeHolder)
+	workers := s.startWorkers()
 	time.Sleep(s.ttl + upTo(s.ttl))
 
 	leader, term := w.leader(), w.progress.term.Load()
@@ -79,6 +80,7 @@ func (w *world) slowDisks() bool {
 	}
 	s.judgeLeader(leader, term)
 	s.end()
+	workers.finish()
 	if s.all {
 		s.die() // in an idle cluster, the ticks of the lease clock wait for no other write
 	}

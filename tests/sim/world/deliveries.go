@@ -1,0 +1,145 @@
+package world
+
+// Workers take jobs from queues that --redeliver protects. No fault excuses a lost job. A job may
+// come again only if the node that gave it out has failed, or that node's links have. Slow disks,
+// overload, slow workers, graceful restarts and the death of other nodes are no cause.
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/tests/integration/harness"
+	"github.com/raftcask/raftcask/tests/internal/workload"
+)
+
+var plainPops = kind{"plain pops", popPlainly}
+
+// workers are those of a program or of a trial.
+type workers struct {
+	*program
+	*workload.Workers
+}
+
+func popPlainly(p *program) {
+	var started atomic.Pointer[workers]
+	var ended atomic.Bool
+	p.repeat(time.Second, func() { // after an upgrade, the level comes late
+		if started.Load() == nil && !ended.Load() {
+			started.Store(p.startWorkers())
+		}
+	})
+	p.repeat(5*time.Second, func() {
+		if w := started.Load(); w != nil && !ended.Load() {
+			w.popAndLeave()
+			time.Sleep(aftermath) // the third reset after the same job would count as its delivery
+		}
+	})
+	p.finals = append(p.finals, func() {
+		ended.Store(true)
+		started.Load().finish()
+	})
+}
+
+// startWorkers returns nil if the queues are not protected.
+func (p *program) startWorkers() *workers {
+	if !p.plan.redelivers() || !p.hasDeliveries.Load() {
+		return nil
+	}
+	o := workload.Options{Addrs: p.addrs(respPort), Dial: p.net.DialContext, Pace: 150 * time.Millisecond}
+	return &workers{p, workload.StartWorkers(strings.ReplaceAll(p.name, " ", "-"), o, rand.New(rand.NewPCG(rand.Uint64(), 0)))}
+}
+
+// popAndLeave disconnects before its reply comes, or leaves it unread.
+func (w *workers) popAndLeave() {
+	c := plain{net: w.net, addr: w.anyMachine().at(respPort)}
+	defer c.close()
+	if c.open(time.Second) == nil {
+		pop := w.SomePop(rand.New(rand.NewPCG(rand.Uint64(), 0)))
+		w.say("sends %v to %s, and reads no reply", pop, c.addr)
+		_, _ = c.conn.Write(harness.Encode(pop...)) // the node may be down
+		time.Sleep(upTo(800 * time.Millisecond >> rand.IntN(8)))
+	}
+}
+
+// finish lets the workers drain the queues, and judges them. It does nothing on nil.
+func (w *workers) finish() {
+	if w == nil {
+		return
+	}
+	w.StopProducers()
+	w.await(jobArrives, "the workers get all jobs", w.Drained)
+	w.await(leavesNoRecord, "no job and no record of a delivery is left", w.holdsNoJobs)
+	w.Stop()
+	for _, arrivals := range w.Arrivals() {
+		w.judged(jobArrives)
+		if len(arrivals) == 1 {
+			w.judged(jobComesOnce)
+		} else if w.judges(jobComesOnce, !workload.Unexplained(arrivals, w.failed)) {
+			w.object(jobComesOnce, "%s has come again without a cause: %s", arrivals[0].Job, w.describe(arrivals))
+		}
+	}
+}
+
+func (w *workers) describe(arrivals []workload.Arrival) string {
+	var parts []string
+	for _, a := range arrivals {
+		parts = append(parts, fmt.Sprintf("%s at %s from %.3f to %.3f s", a.Pop, w.machines[a.Node].name, a.Sent.Sub(w.begin).Seconds(), a.Answered.Sub(w.begin).Seconds()))
+	}
+	return strings.Join(parts, "; ")
+}
+
+// holdsNoJobs looks into the leader's store. Other judges compare the replicas.
+func (w *world) holdsNoJobs() (left error) {
+	var store *bitcask.Store
+	if m := w.leader(); m != nil {
+		if p := m.process.Load(); p != nil {
+			store = p.store()
+		}
+	}
+	if store == nil {
+		return errors.New("nobody leads")
+	}
+	look := func(key []byte, _ bitcask.Item) {
+		if strings.HasPrefix(string(key), keyspace.Deliveries) || strings.HasPrefix(string(key), strings.TrimSuffix(workload.ProtectedQueues, "*")) {
+			left = fmt.Errorf("the leader has %q", key)
+		}
+	}
+	for cursor := store.ScanKeys(0, 1000, look); cursor != 0; {
+		cursor = store.ScanKeys(cursor, 1000, look)
+	}
+	return left
+}
+
+// reconnectTime is how long a node may need to reach the leader again after a fault.
+const reconnectTime = 2 * time.Second
+
+// failed reports whether a node may have been unable to confirm or renew a delivery.
+func (w *workers) failed(node int, from, to time.Time) bool {
+	own, samples := w.machines[node].only(), w.samplesSince(from.Add(-reconnectTime))
+	if i := slices.IndexFunc(samples, func(s sample) bool { return s.at.After(to) }); i >= 0 {
+		samples = samples[:i]
+	}
+	var failing, stopping nodes
+	for _, s := range samples {
+		failing, stopping = failing|s.failing, stopping|s.stopping
+	}
+	// A graceful stop cannot wait for a cluster that another node's failure holds up.
+	return failing&own != 0 || stopping&own != 0 && failing != 0
+}
+
+// noteFailure adds the machine to a sample.
+func (m *machine) noteFailure(s *sample) {
+	if m.marks.failures.Load() > 0 || m.marks.dropped.since(s.at.Add(-tickTime)) || m.leaving.Load() || !m.isSound() {
+		s.failing |= m.only()
+	}
+	if p := m.process.Load(); p != nil && p.ctx.Err() != nil || m.marks.stopped.since(s.at.Add(-tickTime)) {
+		s.stopping |= m.only()
+	}
+}
