@@ -18,7 +18,7 @@ import (
 // node replaces a voter that is away for 2 s. The debug log shows the elections, which
 // workload.LeaderPerTerm needs.
 var chaosFlags = slices.Concat(harness.SmallFiles, strings.Fields(os.Getenv("RAFTCASK_CHAOS_FLAGS")),
-	[]string{"--replace-after", "2s", "--leader-wait", "3s", "--log-level", "debug"})
+	[]string{"--replace-after", "2s", "--leader-wait", "3s", "--log-level", "debug", "--redeliver", workload.ProtectedQueues})
 
 // TestChaos breaks a live cluster again and again while two kinds of clients send every kind of
 // command. Then it checks that one order of all operations explains every answer, that stale reads
@@ -55,6 +55,7 @@ type chaos struct {
 	rng      *rand.Rand
 	report   *report
 	sequence []fault // to be injected first, one at a time, each at the leader
+	failures []failure
 }
 
 // runChaos breaks the fleet again and again, for about the given duration. Each fault happens at
@@ -66,11 +67,11 @@ func runChaos(t *testing.T, f *fleet, rng *rand.Rand, duration time.Duration, ti
 	x.enter(quiet)
 	defer x.finish(t)
 	for deadline := time.Now().Add(duration); time.Now().Before(deadline) || len(x.sequence) > 0; {
-		end := time.Now().Add(segmentLength)
+		workers, end := x.startWorkers(), time.Now().Add(segmentLength)
 		for time.Now().Before(end) && (time.Now().Before(deadline) || len(x.sequence) > 0) {
 			x.step()
 		}
-		x.checkpoint()
+		x.checkpoint(workers)
 	}
 }
 
@@ -85,7 +86,7 @@ func (x *chaos) step() {
 		chosen, x.sequence = x.sequence[:1], x.sequence[1:]
 	}
 	x.enter(faulty)
-	before := x.Total()
+	before, began := x.Total(), time.Now()
 	b := x.fleet.inject(x.rng, chosen, first)
 	x.t.Logf("%6.1fs %s", time.Since(x.report.begin).Seconds(), strings.Join(b.names, " + "))
 	length := time.Duration(0)
@@ -106,6 +107,7 @@ func (x *chaos) step() {
 		x.report.violate(fmt.Errorf("a majority was whole, and nobody was served for %v: %s", length, strings.Join(b.names, " + ")))
 	}
 	x.recover(strings.Join(b.names, " + "))
+	x.failures = append(x.failures, failure{b.failing, began, time.Now()})
 }
 
 // recover waits until clients of every kind are served again.
@@ -131,11 +133,12 @@ func (x *chaos) recover(after string) {
 }
 
 // checkpoint lets the traffic check the cluster at rest, and checks the leader of each term.
-func (x *chaos) checkpoint() {
+func (x *chaos) checkpoint(workers *workload.Workers) {
 	x.t.Helper()
 	x.fleet.waitReady()
 	x.enter(unmeasured)
 	defer x.enter(quiet)
+	x.checkWorkers(workers)
 	x.Checkpoint(x.checkTrees)
 	x.report.comparisons++
 	terms, err := workload.LeaderPerTerm(x.fleet.logs())

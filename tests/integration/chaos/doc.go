@@ -14,6 +14,7 @@
 // load (loadfaults_test.go), of membership (spares_test.go) and of ports (refusals_test.go).
 //
 // Meanwhile package workload sends traffic and checks the answers, with a checkpoint every minute.
+// Its workers must get each job of protected queues, twice only after a failure (workers_test.go).
 // A run also fails if a term had two leaders, if there was too little traffic of one kind, or if
 // clients were not served soon after a fault had ended. To add a fault, append to the fleet's list.
 //

@@ -46,7 +46,7 @@ func commonFaults() []fault {
 			f.restart(f.hosts)
 			return nil
 		}},
-		forEachVictim("graceful stop", func(f *fleet, m host) {
+		forEachVictim(gracefulStop, func(f *fleet, m host) {
 			m.Resume() // a paused process does not get the signal
 			f.killed[m] = true
 			m.Terminate()
@@ -104,6 +104,7 @@ func (f *fleet) draw(rng *rand.Rand) []fault {
 // faultBatch describes faults that were injected together.
 type faultBatch struct {
 	names    []string
+	failing  []host // see fleet.failing
 	majority bool   // most nodes have no fault
 	lasting  bool   // at least one fault lasts until heal
 	heal     func() // ends all these faults
@@ -126,6 +127,7 @@ func (f *fleet) inject(rng *rand.Rand, chosen []fault, leaderOnly bool) faultBat
 			victims = []host{leader}
 		}
 		b.names = append(b.names, describeFault(one, victims))
+		b.failing = append(b.failing, f.failing(one, victims, len(chosen) == 1)...)
 		b.lasting = b.lasting || !one.once
 		if more := one.inject(f, victims, rng); more != nil {
 			heals = append(heals, more)

@@ -27,6 +27,8 @@ type report struct {
 	trees                int                        // how often the collections were checked
 	counts               map[string]workload.Counts // by kind
 	operations           int                        // how many were checked
+	jobs, repeats        int                        // that the workers got
+	deliveries           int                        // their hidden records that the files still showed as deleted
 	violations           []error
 	stories              []string // a line for each
 	elapsed              time.Duration
@@ -122,6 +124,7 @@ func (r *report) String() string {
 	fmt.Fprintf(&b, "after healing  the longest wait was %v until anybody was served (after %s), %v until every kind was\n",
 		r.gap.Round(time.Millisecond), r.gapAfter, r.gapOfAll.Round(time.Millisecond))
 	fmt.Fprintf(&b, "checked        %d operations for linearizability, replicas %d times at one entry, their trees %d times, %d terms\n", r.operations, r.comparisons, r.trees, r.terms)
+	fmt.Fprintf(&b, "               %d protected jobs arrived, with %d repeats; the files showed %d ended deliveries\n", r.jobs, r.repeats, r.deliveries)
 	for _, line := range r.stories {
 		fmt.Fprintf(&b, "               %s\n", line)
 	}
