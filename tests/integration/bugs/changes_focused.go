@@ -38,4 +38,21 @@ var focusedChanges = []change{
 	{"watches-share-start", simulation, `etcd events`, edits{
 		{"internal/etcd/deliver.go", `max(o.next, r.from) == max(w.next, r.from) && `, ``},
 	}},
+	// A blocking command of a client with NOLOOP calls itself until the node ends.
+	{"noloop-waiter-recurses", simulation, `no panic`, edits{
+		{"command/call_writer.go", `inner.writer = 0`, `inner = c.WrittenBy(0)`},
+	}},
+	// A job counts as delivered once its reply is rendered, so a broken connection loses it.
+	{"delivery-confirmed-unsent", simulation, `job arrives`, edits{
+		{"internal/dispatch/redeliver/conn.go", `= rendered, position,`, `= delivered, position,`},
+	}},
+	// Only the next pop confirms a job, and nothing renews it, so a long job runs twice.
+	{"delivery-ignores-long-jobs", simulation, `job comes once`, edits{
+		{"internal/dispatch/redeliver/job.go", `j.held >= startTime`, `false`},
+		{"internal/dispatch/redeliver/job.go", `j.arrived() || now.Sub`, `!j.arrived() && now.Sub`},
+	}},
+	// The renewal of a delivery stays for ever.
+	{"delivery-keeps-renewal", simulation, `delivery ends`, edits{
+		{"command/list_delivery.go", `must(tx.Delete(id.RenewalKey()))`, ``},
+	}},
 }
