@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sort"
 	"sync"
 	"sync/atomic"
@@ -105,6 +106,9 @@ func (s *subscription) close() {
 	t := s.tail
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if s.listed { // the next revision, which empties hit, may never come
+		t.hit = slices.DeleteFunc(t.hit, func(other *subscription) bool { return other == s })
+	}
 	if delete(t.all, s); len(t.all) == 0 {
 		t.joined.Notify()
 	}

@@ -66,3 +66,20 @@ func TestWatchThatCatchesUpRepeatsNothingForTheOthersOfItsStream(t *testing.T) {
 		t.Errorf("the early watch has got %q, and the late one %q", c.events(early), c.events(late))
 	}
 }
+
+func TestClosedStreamLeavesNoMemoryWhileNothingIsWritten(t *testing.T) {
+	r := newRig(t)
+	tail := r.server.tail
+	closed, open := tail.subscribe(), tail.subscribe()
+	closed.look(2)
+	open.look(2)
+	closed.close()
+	if slices.Contains(tail.hit, closed) {
+		t.Error("the tail keeps a closed subscription")
+	}
+	r.history.put("a", "1")
+	r.follow()
+	if len(open.woken) != 1 {
+		t.Error("the next revision has not woken the stream that still waits for it")
+	}
+}
