@@ -73,6 +73,8 @@ var keptSeeds = map[string]uint64{
 	"a busy leader that gets no large packets stays":    report.Broad + 616567816238,
 	"a follower's small write waits for its users":      report.Broad + 371735296913,
 	"a follower's hang delays the end of a lease":       report.Broad + 895224859695,
+	"disks become slow during a rotation":               328,
+	"a closed watch stays in memory":                    861,
 }
 
 func TestSeedGivesTheSameTrace(t *testing.T) {

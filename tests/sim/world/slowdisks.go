@@ -92,11 +92,13 @@ func (w *world) slowDisks() bool {
 }
 
 // excused reports whether packets are late, or whether the disks became slow just when a node began
-// a segment. A node puts that off once it has had a slow sync.
+// a segment. A node puts that off once it has had a slow sync. A rotation that starts before then
+// may wait for a snapshot, and create its file much later.
 func (s *slowPhase) excused() bool {
 	began := time.Unix(0, s.began.Load())
 	return s.plan.hiccups > 0 || slices.ContainsFunc(s.machines, func(m *machine) bool {
-		return m.drive.segments.anyBetween(began.Add(-5*s.plan.syncTime), began.Add(4*s.sync))
+		from := began.Add(-5 * s.plan.syncTime)
+		return m.drive.seals.anyBetween(from, began.Add(s.sync)) || m.drive.segments.anyBetween(from, began.Add(4*s.sync))
 	})
 }
 
