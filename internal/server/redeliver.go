@@ -2,8 +2,11 @@ package server
 
 import (
 	"context"
+	"slices"
 	"sync"
+	"time"
 
+	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
@@ -17,6 +20,8 @@ type redelivery struct {
 	sweeper  *redeliver.Sweeper
 	detector *redeliver.Detector
 	cancel   context.CancelFunc // nil until they run
+	term     uint64             // the highest that noteFailures has seen
+	seenAt   time.Time          // when it was last called
 	running  sync.WaitGroup
 }
 
@@ -54,6 +59,23 @@ func (r *redelivery) start() {
 func (r *redelivery) measure() []vitals.Queue {
 	r.detector.Refresh()
 	return vitals.MergeQueues(r.detector.Queues(), r.sweeper.Queues())
+}
+
+// frozenTime between two reports of the view means that this node has not run.
+const frozenTime = 4 * time.Second
+
+// noteFailures is an observer of the view.
+func (r *redelivery) noteFailures(now time.Time, status *cluster.ClusterStatus) {
+	term := r.term
+	for i := range status.Nodes {
+		term = max(term, status.Nodes[i].Term)
+	}
+	silent := slices.ContainsFunc(status.Nodes, func(n cluster.Status) bool { return n.Role == cluster.RoleUnreachable })
+	failed := silent || term != r.term || now.Sub(r.seenAt) > frozenTime
+	r.term, r.seenAt = term, now
+	if failed && r.tracker != nil {
+		r.tracker.NoteFailure()
+	}
 }
 
 // stop must be called before the node is closed.

@@ -119,7 +119,7 @@ func (c *Conn) endPop(j *job, call *command.Call, reply command.Reply) {
 		j.state = over
 		return
 	}
-	j.list = string(list)
+	j.list, j.celery = string(list), ofCelery(popped[0])
 	c.unrendered = append(c.unrendered, j)
 }
 
@@ -207,7 +207,9 @@ func (c *Conn) Close(ctx context.Context, end End) {
 	case Quit: // the client has read these replies, even if it resets the connection now
 		c.move(c.jobs[:c.answered], delivered, (*job).arrived)
 	case Closed:
-		c.move(c.jobs, over, func(j *job) bool { return j.arrived() && began.Sub(j.arrivedAt) >= doubtTime })
+		c.move(c.jobs, over, func(j *job) bool { return !j.celery && j.arrived() && began.Sub(j.arrivedAt) >= doubtTime })
+		c.returnDropped(ctx)
+		began = time.Now()
 	}
 	for c.underway() && time.Since(began) < c.closeTime() && ctx.Err() == nil {
 		wait.For(ctx, tick)

@@ -49,6 +49,7 @@ type job struct {
 
 	state      state
 	list       string
+	celery     bool
 	confirming bool      // a pop or a report has the confirmation
 	reportedAt time.Time // when the leader was last told of the job
 
@@ -87,7 +88,11 @@ func (j *job) observe(p Progress, now time.Time) {
 
 // confirmable reports whether the leader must be told how the delivery has ended.
 func (j *job) confirmable() bool {
-	return j.state == delivered || j.state == reset || j.state == rendered && j.held >= startTime && !j.broken()
+	needed := startTime
+	if j.celery {
+		needed = celeryStartTime
+	}
+	return j.state == delivered || j.state == reset || j.state == rendered && j.held >= needed && !j.broken()
 }
 
 // alive reports whether the job must not return yet.

@@ -17,6 +17,8 @@
 //   - The connection has lasted for another second. By then a library has begun the job.
 //   - The client closes the connection, and has read everything.
 //
+// Celery needs more care with the last two (celery.go).
+//
 // A confirmation travels with the connection's next pop. Otherwise it goes into the node's next
 // report, which overtakes other writes as the renewal of a lease does.
 package redeliver
@@ -70,6 +72,7 @@ type Tracker struct {
 	jobs       []*job // may have some that are over
 	reports    int    // that are on their way
 	reportedAt time.Time
+	failedAt   time.Time // see NoteFailure
 }
 
 // New returns a tracker. The caller must call Run.
