@@ -57,7 +57,7 @@ const wayBackIsOpen = "the way back is open until"
 func finalize(t *testing.T, n *harness.Node) {
 	t.Helper()
 	awaitStatus(t, n, wayBackIsOpen)
-	mustSay(t, 0, "the feature level is 6", "cluster", "finalize", "--addr", n.Resp)
+	mustSay(t, 0, fmt.Sprint("the feature level is ", keyspace.KnownLevel), "cluster", "finalize", "--addr", n.Resp)
 }
 
 // useOldFeatures sends each node, whatever its version, what release 0.2 offers.
