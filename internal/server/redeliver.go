@@ -14,6 +14,10 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
 
+// RedeliverOf returns the patterns of --redeliver. The field is not exported, because a released
+// package has an alias of Config.
+func RedeliverOf(c *Config) *redeliver.Patterns { return &c.redeliver }
+
 // redelivery has the parts that bring popped jobs back.
 type redelivery struct {
 	tracker  *redeliver.Tracker // nil without --redeliver
@@ -27,10 +31,10 @@ type redelivery struct {
 
 func (s *Server) openRedelivery(try redeliver.Runner) {
 	log := logging.Limit(s.log)
-	if !s.cfg.Redeliver.Empty() {
-		s.redelivery.tracker = redeliver.New(redeliver.Config{Patterns: s.cfg.Redeliver, Try: try, Log: log})
+	if !s.cfg.redeliver.Empty() {
+		s.redelivery.tracker = redeliver.New(redeliver.Config{Patterns: s.cfg.redeliver, Try: try, Log: log})
 	}
-	s.redelivery.detector = redeliver.NewDetector(s.cfg.Redeliver, s.log)
+	s.redelivery.detector = redeliver.NewDetector(s.cfg.redeliver, s.log)
 	reached := false
 	s.redelivery.sweeper = &redeliver.Sweeper{
 		Try: try, Log: log, Store: func() redeliver.Store { return s.node.Load().Group().ReadTx() },

@@ -19,7 +19,7 @@ const jobsAreBack = 10 * time.Second
 
 func protectQueues(cfg *Config) {
 	forBulk(cfg)
-	cfg.Redeliver, _ = redeliver.ParsePatterns("queue:*")
+	cfg.redeliver, _ = redeliver.ParsePatterns("queue:*")
 }
 
 // leaveUnread sends commands, and closes the connection without reading the last reply.

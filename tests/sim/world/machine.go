@@ -181,7 +181,7 @@ func (p *process) configLocked() server.Config {
 		cfg.Limits.SnapshotBytes, cfg.Limits.TrailingBytes, cfg.Engine.SegmentBytes, cfg.LeaderWait = 0, 0, 8<<20, shippedLeaderWait
 	}
 	if plan.redelivers() {
-		cfg.Redeliver = must(redeliver.ParsePatterns(workload.ProtectedQueues))
+		*server.RedeliverOf(&cfg) = must(redeliver.ParsePatterns(workload.ProtectedQueues))
 	}
 	if plan.hostNames {
 		cfg.Peer.Advertise = fmt.Sprint(p.hostName(), ":", peerPort)
