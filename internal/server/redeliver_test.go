@@ -140,6 +140,22 @@ func TestClientThatAlwaysResetsDoesNotGetAJobForEver(t *testing.T) {
 	})
 }
 
+func TestResetsAreStillBoundedAfterAQueueWasPurged(t *testing.T) {
+	t.Parallel()
+	withRack(t, 1, protectQueues, func(r *rack) {
+		m := r.leader()
+		m.do(`EVAL "for i = 1, 1024 do redis.call('rpush', KEYS[1], i) end" 1 queue:a`)
+		m.leaveUnread("LPOP queue:a 1024", "PING")
+		time.Sleep(jobsAreBack)
+		m.dial("DEL queue:a", "RPUSH queue:a x")
+		for _, want := range []string{"x", "x", ""} {
+			m.leaveUnread("LPOP queue:a", "PING")
+			time.Sleep(jobsAreBack)
+			r.wantList(0, "queue:a", want)
+		}
+	})
+}
+
 func TestJobSurvivesAnyNumberOfClientsThatTimeOut(t *testing.T) {
 	t.Parallel()
 	withRack(t, 3, protectQueues, func(r *rack) {
@@ -333,7 +349,10 @@ func TestEarlierExpiryOfItsQueueEndsNoJob(t *testing.T) {
 		m.dial("EXPIRE queue:prolonged 3600", "LPOP queue:prolonged")
 		m.leaveUnread("RPUSH queue:persisted a b", "EXPIRE queue:persisted 8", "LPOP queue:persisted")
 		m.dial("PERSIST queue:persisted", "LPOP queue:persisted")
+		m.leaveUnread("RPUSH queue:refilled a", "EXPIRE queue:refilled 4", "LPOP queue:refilled")
+		m.dial("RPUSH queue:refilled b", "EXPIRE queue:refilled 3600", "MULTI", "LPOP queue:refilled", "EXEC")
 		time.Sleep(jobsAreBack)
+		r.wantList(0, "queue:refilled", "a")
 		r.wantList(0, "queue:prolonged", "a")
 		r.wantList(0, "queue:persisted", "a")
 	})

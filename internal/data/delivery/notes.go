@@ -33,7 +33,7 @@ const (
 
 	hashBytes  = 7
 	countBytes = hashBytes + 1
-	// maxCounts limits a note to 8 KiB. Further jobs get their counts when these have ended.
+	// maxCounts limits a note to 8 KiB. The oldest counts make room, because their jobs may be gone.
 	maxCounts = 1024
 )
 
@@ -48,8 +48,11 @@ func hashOf(element []byte) [hashBytes]byte {
 
 // Add appends the count of a job that returns.
 func (r Resets) Add(element []byte, count byte) Resets {
-	if count == 0 || len(r) >= maxCounts*countBytes {
+	if count == 0 {
 		return r
+	}
+	if len(r) >= maxCounts*countBytes {
+		r = r[countBytes:]
 	}
 	hash := hashOf(element)
 	return append(append(r, hash[:]...), count)
