@@ -20,7 +20,8 @@ type statistics struct {
 	bySpec        map[*command.Spec]*commandStats
 	reads, writes batchTimes // of commands on data that ran together; a write is among them, or not
 
-	hits, misses atomic.Uint64 // keys that commands with ReturnsValues have found, and not found
+	hits, misses  atomic.Uint64 // keys that commands with ReturnsValues have found, and not found
+	finalRefusals atomic.Uint64 // see Totals
 
 	mu     sync.Mutex
 	errors map[string]uint64 // by their first word; guarded by mu
@@ -129,7 +130,11 @@ func (s *statistics) ran(calls []command.Call, replies []command.Reply, took tim
 		spec, from := calls[i].Spec, i
 		var ended [len(outcomes)]uint64
 		for ; i < len(replies) && calls[i].Spec == spec; i++ {
-			ended[outcomeOf(&replies[i])]++
+			outcome := outcomeOf(&replies[i])
+			ended[outcome]++
+			if outcome != 0 && replies[i].Outcome() == command.OutcomeRefused {
+				s.finalRefusals.Add(1)
+			}
 		}
 		c := s.bySpec[spec]
 		for outcome, n := range ended {

@@ -11,13 +11,14 @@ type Totals struct {
 	Reads, Writes uint64 // have run, even if the reply was an error
 	Refused       uint64 // were certainly not applied
 	Unknown       uint64
+	FinalRefusals uint64 // those Reads and Writes that got a refusal which clients do not retry, such as OOM
 
 	writeTimes [len(batchBounds) + 1]uint64 // as batchTimes.counts
 }
 
 // Totals adds up the statistics of all commands on data. A transaction counts as one write.
 func (d *Dispatcher) Totals() Totals {
-	var t Totals
+	t := Totals{FinalRefusals: d.stats.finalRefusals.Load()}
 	for spec, c := range d.stats.bySpec {
 		if !spec.Class.Data() {
 			continue

@@ -19,7 +19,8 @@ func (m *activityMeter) measure(now dispatch.Totals, engine *bitcask.Stats) vita
 	m.older, m.newer = m.newer, now
 	return vitals.Activity{
 		Started: m.started.UTC(), UptimeMS: time.Since(m.started).Milliseconds(),
-		Reads: now.Reads, Writes: now.Writes, Refused: now.Refused, Unknown: now.Unknown, WriteP99US: p99.Microseconds(),
-		Syncs: engine.Syncs.Count, SyncUS: int64(engine.Syncs.Seconds * 1e6), Merges: engine.Merges,
+		Reads: now.Reads, Writes: now.Writes, Refused: now.Refused, Unknown: now.Unknown, FinalRefusals: now.FinalRefusals,
+		WriteP99US: p99.Microseconds(),
+		Syncs:      engine.Syncs.Count, SyncUS: int64(engine.Syncs.Seconds * 1e6), Merges: engine.Merges,
 	}
 }

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -24,8 +23,7 @@ type redelivery struct {
 	sweeper  *redeliver.Sweeper
 	detector *redeliver.Detector
 	cancel   context.CancelFunc // nil until they run
-	term     uint64             // the highest that noteFailures has seen
-	seenAt   time.Time          // when it was last called
+	failures failureWatch       // owned by noteFailures
 	running  sync.WaitGroup
 }
 
@@ -65,19 +63,13 @@ func (r *redelivery) measure() []vitals.Queue {
 	return vitals.MergeQueues(r.detector.Queues(), r.sweeper.Queues())
 }
 
-// frozenTime between two reports of the view means that this node has not run.
-const frozenTime = 4 * time.Second
-
 // noteFailures is an observer of the view.
 func (r *redelivery) noteFailures(now time.Time, status *cluster.ClusterStatus) {
-	term := r.term
-	for i := range status.Nodes {
-		term = max(term, status.Nodes[i].Term)
+	if r.tracker == nil {
+		return
 	}
-	silent := slices.ContainsFunc(status.Nodes, func(n cluster.Status) bool { return n.Role == cluster.RoleUnreachable })
-	failed := silent || term != r.term || now.Sub(r.seenAt) > frozenTime
-	r.term, r.seenAt = term, now
-	if failed && r.tracker != nil {
+	failed := r.failures.observe(now, status.Nodes)
+	if failed {
 		r.tracker.NoteFailure()
 	}
 }

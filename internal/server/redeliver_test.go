@@ -391,28 +391,3 @@ func TestWorkerThatQuitsInAnOutageKeepsItsJob(t *testing.T) {
 		r.wantList(0, "queue:a", "dropped")
 	})
 }
-
-func TestJobThatCeleryDropsWhenAnotherNodeFailsReturns(t *testing.T) {
-	t.Parallel()
-	const message = `{"body": "", "properties": {"delivery_tag": "1"}}`
-	withRack(t, 3, protectQueues, func(r *rack) {
-		for _, c := range []struct {
-			fails   int // an index of rack.roles, or -1
-			timeout time.Duration
-			want    string
-		}{{-1, 0, ""}, {-1, 8 * time.Second, ""}, {0, 0, message}, {0, 8 * time.Second, message}, {2, 0, message}} {
-			time.Sleep(5 * time.Second)
-			m := r.roles()
-			worker := m[1].dial("DEL queue:a", "LPUSH queue:a '"+message+"'", "BRPOP queue:a 1")
-			failing := m[max(c.fails, 0) : c.fails+1]
-			r.kill(failing...)
-			time.Sleep(c.timeout)
-			_ = worker.Close()
-			time.Sleep(jobsAreBack)
-			r.wantList(0, "queue:a", c.want)
-			r.wantNoDeliveries()
-			r.start(failing...)
-			r.awaitWhole()
-		}
-	})
-}

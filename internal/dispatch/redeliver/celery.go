@@ -1,9 +1,9 @@
 package redeliver
 
-// Celery pops a job on one connection, and records it as unacknowledged on another. After a change
-// of leader, the two may lead to different nodes. If the second node fails, Celery drops the job,
-// and closes the first connection in good order, perhaps only after its timeout. So its jobs stay
-// unconfirmed for longer, and a close confirms them only if no node has failed.
+// Celery pops a job on one connection, and records it as unacknowledged on another. The two may
+// lead to different nodes. If that write fails or is refused, Celery drops the job, and closes the
+// first connection in good order, perhaps only after its timeout. So its jobs stay unconfirmed for
+// longer, and a close confirms them only if nothing has failed at any node.
 
 import (
 	"bytes"
@@ -11,22 +11,24 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 const (
 	// celeryStartTime replaces startTime. It covers three of the timeouts in docs/queues.md.
 	celeryStartTime = 20 * time.Second
-	// noticeTime is how long a node needs to learn that another one has died.
+	// noticeTime is how long a node needs to learn of a failure at another one.
 	noticeTime = 3 * time.Second
 )
 
-// ofCelery is a cheap test, because it sees each job. Kombu writes the body first.
-func ofCelery(element []byte) bool {
-	return bytes.HasPrefix(element, []byte(`{"body":`)) && bytes.Contains(element, []byte(`"delivery_tag"`))
+// ofCelery reports whether a worker of Celery has popped a job. It is a cheap test, because it sees
+// each job. Kombu writes the body first, and its workers send only BRPOP.
+func ofCelery(call *command.Call, element []byte) bool {
+	return call.Spec.Name == "brpop" && bytes.HasPrefix(element, []byte(`{"body":`)) && bytes.Contains(element, []byte(`"delivery_tag"`))
 }
 
-// NoteFailure says that a node does not answer, or that the leader has changed.
+// NoteFailure says that a command of some client may have failed, at any node.
 func (t *Tracker) NoteFailure() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

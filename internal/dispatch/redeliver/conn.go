@@ -119,7 +119,7 @@ func (c *Conn) endPop(j *job, call *command.Call, reply command.Reply) {
 		j.state = over
 		return
 	}
-	j.list, j.celery = string(list), ofCelery(popped[0])
+	j.list, j.celery = string(list), ofCelery(call, popped[0])
 	c.unrendered = append(c.unrendered, j)
 }
 

@@ -14,6 +14,8 @@ type Activity struct {
 	Writes  uint64 `json:"writes"`
 	Refused uint64 `json:"refused"`
 	Unknown uint64 `json:"unknown"`
+	// FinalRefusals are those Reads and Writes that got a refusal which clients do not retry, such as OOM.
+	FinalRefusals uint64 `json:"final_refusals,omitempty"`
 	// WriteP99US is the 99th percentile of the time for a batch with writes. It covers the last two
 	// measurements, so that a node that asks once a second misses none. It is 0 without writes.
 	WriteP99US int64 `json:"write_p99_us"`
