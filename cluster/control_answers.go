@@ -177,6 +177,17 @@ func (req refuseRequest) answer(_ context.Context, n *Node, _ string, a *answerH
 	})
 }
 
+func (drainRequest) answer(ctx context.Context, n *Node, _ string, a *answerHead) error {
+	*a = n.accepted()
+	a.OK = n.cfg.Host.Drain != nil
+	if a.OK {
+		ctx, cancel := context.WithTimeout(ctx, n.group.drainTime())
+		defer cancel()
+		n.cfg.Host.Drain(ctx)
+	}
+	return nil
+}
+
 func (req removedRequest) answer(ctx context.Context, n *Node, from string, a *answerHead) error {
 	doubt := ""
 	if !n.Removed() {

@@ -184,6 +184,10 @@ type (
 		Disk   *DiskState `json:"disk,omitempty"` // the leader will after a wait; from level 3 on
 	}
 
+	// drainRequest tells a member that the leader is about to remove it. The answer is OK if the
+	// member had work to finish first. It needs feature level 7.
+	drainRequest struct{}
+
 	// removedRequest tells a node that an operator has removed it from the cluster.
 	removedRequest struct {
 		ClusterID string `json:"cluster_id,omitempty"`
@@ -290,6 +294,7 @@ const (
 	opReject     = "reject"
 	opWelcome    = "welcome"
 	opRefuse     = "refuse"
+	opDrain      = "drain"
 	opRemoved    = "removed"
 	opMember     = "member"
 	opPromise    = "promise"
@@ -315,6 +320,7 @@ func (prepareRequest) op() string    { return opPrepare }
 func (rejectRequest) op() string     { return opReject }
 func (welcomeRequest) op() string    { return opWelcome }
 func (refuseRequest) op() string     { return opRefuse }
+func (drainRequest) op() string      { return opDrain }
 func (removedRequest) op() string    { return opRemoved }
 func (memberRequest) op() string     { return opMember }
 func (promiseRequest) op() string    { return opPromise }
@@ -341,6 +347,7 @@ var decoders = map[string]func(data []byte) (exchange, error){
 	opReject:     decodeAs[rejectRequest],
 	opWelcome:    decodeAs[welcomeRequest],
 	opRefuse:     decodeAs[refuseRequest],
+	opDrain:      decodeAs[drainRequest],
 	opRemoved:    decodeAs[removedRequest],
 	opMember:     decodeAs[memberRequest],
 	opPromise:    decodeAs[promiseRequest],

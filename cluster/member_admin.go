@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/wayback"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
@@ -63,6 +64,9 @@ const (
 // AdminTime returns how long the leader may take for an operator's request: a few commits, or a
 // transfer of the leadership.
 func (g *Group) AdminTime() time.Duration { return adminTimeout + 3*g.Slack() }
+
+// drainTime limits host.Host.Drain. It must leave most of AdminTime for the removal itself.
+func (g *Group) drainTime() time.Duration { return adminTimeout/3 + g.Slack() }
 
 // errNotMember: the node that the operator named is not in the configuration.
 var errNotMember = fmt.Errorf("%w: there is no such member", ErrNotApplied)
@@ -208,6 +212,9 @@ func (m *membership) removeLocked(ctx context.Context, s *raftInstance, id strin
 		}
 		return AdminResult{}, err
 	}
+	if err := m.drain(ctx, s, c, id); err != nil {
+		return AdminResult{}, err
+	}
 	err := s.change(ctx, func() raft.IndexFuture { return s.raft.RemoveServer(raft.ServerID(id), 0, changeTimeout) })
 	if err != nil {
 		return AdminResult{}, changeOutcome(err)
@@ -229,6 +236,22 @@ func (m *membership) removeLocked(ctx context.Context, s *raftInstance, id strin
 		}
 	}
 	return AdminResult{Done: true, Message: message}, nil
+}
+
+// drain lets a living member confirm its popped jobs, which it cannot do after its removal. It
+// returns an error if the removal has become unsafe meanwhile.
+func (m *membership) drain(ctx context.Context, s *raftInstance, c *census, id string) error {
+	state, answers := c.answers[id]
+	if !answers || state.Impaired != "" || m.group.Level() < keyspace.LevelDeliveries {
+		return nil
+	}
+	limit, cancel := context.WithTimeout(ctx, m.group.drainTime())
+	defer cancel()
+	a, err := ask(limit, m.group.sendWithin(m.group.drainTime()), id, drainRequest{})
+	if err == nil && !a.OK {
+		return nil
+	}
+	return s.examine(ctx).checkRemoval(id)
 }
 
 // transferTo makes another node the leader.

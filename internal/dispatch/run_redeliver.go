@@ -34,6 +34,7 @@ func (c *Client) tryCalls(ctx context.Context, calls []command.Call) (replies []
 	if c.deliveries == nil || !slices.ContainsFunc(calls, t.Covers) {
 		return c.d.backend.Try(ctx, calls, &c.budget)
 	}
+	c.awaitResumption(ctx, t.Paused())
 	switch protects, known := c.d.protectsQueues(ctx); {
 	case !known:
 		return slices.Repeat([]command.Reply{command.NoLeader()}, len(calls)), false
@@ -51,6 +52,18 @@ func (c *Client) tryCalls(ctx context.Context, calls []command.Call) (replies []
 		return replies
 	})
 	return replies, taken
+}
+
+// awaitResumption holds a pop back while its node waits to be removed.
+func (c *Client) awaitResumption(ctx context.Context, pause time.Duration) {
+	if pause == 0 {
+		return
+	}
+	select {
+	case <-time.After(pause):
+	case <-c.from.Closing:
+	case <-ctx.Done():
+	}
 }
 
 // protectsQueues reports whether the cluster has the feature level, and raises it if it can. While

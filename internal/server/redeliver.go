@@ -94,3 +94,8 @@ func (s *Server) finishDeliveries(ctx context.Context) error {
 	tracker.Drain(ctx, group.Slack())
 	return err
 }
+
+// pauseDeliveries confirms the open deliveries before the node is removed from its cluster.
+func (s *Server) pauseDeliveries(ctx context.Context) {
+	s.redelivery.tracker.Pause(ctx, s.node.Load().Group().Slack())
+}

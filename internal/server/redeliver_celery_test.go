@@ -105,3 +105,14 @@ func TestCelerysJobDoesNotComeForEverWhileANodeIsDown(t *testing.T) {
 		r.wantList(0, "queue:a", "")
 	})
 }
+
+func TestCelerysJobDoesNotReturnWhenItsNodeIsRemoved(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, protectQueues, func(r *rack) {
+		m := r.roles()
+		m[1].popForCelery()
+		r.takeOut(m[0], "REMOVE "+m[1].name)
+		time.Sleep(jobsAreBack)
+		r.wantList(0, "queue:a", "")
+	})
+}

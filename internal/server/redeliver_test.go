@@ -240,6 +240,31 @@ func (r *rack) popAll(at *rackMachine, workers int, event func()) (lost, repeate
 	return jobs - len(distinct), len(all) - len(distinct)
 }
 
+// takeOut sends a subcommand that removes a node.
+func (r *rack) takeOut(at *rackMachine, subcommand string) {
+	r.t.Helper()
+	if reply := at.do("RAFTCASK " + subcommand); !strings.Contains(reply, "was removed") {
+		r.t.Errorf("%s: %s", subcommand, reply)
+	}
+}
+
+func TestWorkersGoOnIfTheirNodeIsNotRemovedAfterAll(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, protectQueues, func(r *rack) {
+		m := r.roles()
+		lost, repeated := r.popAll(m[1], 8, func() {
+			removal := m[0].dial().send("RAFTCASK REMOVE " + m[1].name)
+			time.Sleep(300 * time.Millisecond)
+			r.kill(m[2])
+			removal.gets("-ERR refused")
+		})
+		if lost != 0 || repeated != 0 {
+			r.t.Errorf("%d jobs are lost, and %d came again", lost, repeated)
+		}
+		r.wantList(0, "queue:a", "")
+	})
+}
+
 func TestFailuresLoseNoJobAndOnlyFailuresRepeatOne(t *testing.T) {
 	t.Parallel()
 	const workers = 8
@@ -252,14 +277,16 @@ func TestFailuresLoseNoJobAndOnlyFailuresRepeatOne(t *testing.T) {
 		at, repeats int
 		event       func(r *rack, roles []*rackMachine)
 	}{
-		"their leader dies":    {0, workers, func(r *rack, m []*rackMachine) { r.kill(m[0]) }},
-		"their follower dies":  {1, workers, func(r *rack, m []*rackMachine) { r.kill(m[1]) }},
-		"all nodes die":        {0, workers, func(r *rack, m []*rackMachine) { outage(r, m...) }},
-		"another leader dies":  {1, 0, func(r *rack, m []*rackMachine) { r.kill(m[0]) }},
-		"all other nodes die":  {1, 0, func(r *rack, m []*rackMachine) { outage(r, m[0], m[2]) }},
-		"their leader stops":   {0, 0, func(_ *rack, m []*rackMachine) { m[0].stop() }},
-		"their follower stops": {1, 0, func(_ *rack, m []*rackMachine) { m[1].stop() }},
-		"writes are paused":    {1, 0, func(_ *rack, m []*rackMachine) { m[1].do("CLIENT PAUSE 9000 WRITE") }},
+		"their leader dies":     {0, workers, func(r *rack, m []*rackMachine) { r.kill(m[0]) }},
+		"their follower dies":   {1, workers, func(r *rack, m []*rackMachine) { r.kill(m[1]) }},
+		"all nodes die":         {0, workers, func(r *rack, m []*rackMachine) { outage(r, m...) }},
+		"another leader dies":   {1, 0, func(r *rack, m []*rackMachine) { r.kill(m[0]) }},
+		"all other nodes die":   {1, 0, func(r *rack, m []*rackMachine) { outage(r, m[0], m[2]) }},
+		"their leader stops":    {0, 0, func(_ *rack, m []*rackMachine) { m[0].stop() }},
+		"their follower stops":  {1, 0, func(_ *rack, m []*rackMachine) { m[1].stop() }},
+		"their leader leaves":   {0, 0, func(r *rack, m []*rackMachine) { r.takeOut(m[0], "LEAVE") }},
+		"their node is removed": {1, 0, func(r *rack, m []*rackMachine) { r.takeOut(m[2], "REMOVE "+m[1].name) }},
+		"writes are paused":     {1, 0, func(_ *rack, m []*rackMachine) { m[1].do("CLIENT PAUSE 9000 WRITE") }},
 		"the links are full": {1, 0, func(r *rack, m []*rackMachine) {
 			var writing sync.WaitGroup
 			for _, from := range m {

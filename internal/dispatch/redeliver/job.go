@@ -89,7 +89,7 @@ func (j *job) observe(p Progress, now time.Time) {
 // confirmable reports whether the leader must be told how the delivery has ended.
 func (j *job) confirmable() bool {
 	needed := startTime
-	if j.celery {
+	if j.celery && j.conn.t.Paused() == 0 {
 		needed = celeryStartTime
 	}
 	return j.state == delivered || j.state == reset || j.state == rendered && j.held >= needed && !j.broken()

@@ -46,8 +46,6 @@ const (
 	reportOverlap = 500 * time.Millisecond
 	// maxIDs limits the deliveries that one call confirms, and those that it renews.
 	maxIDs = 256
-	// stopTime limits each of the two waits of a graceful stop.
-	stopTime = 3 * time.Second
 )
 
 // Runner runs calls, and returns the replies to at least the first one.
@@ -66,6 +64,8 @@ type Tracker struct {
 	random   [6]byte
 	work     wait.Signal
 	draining atomic.Bool
+	// pausedUntil is nil before the first Pause.
+	pausedUntil atomic.Pointer[time.Time]
 
 	mu         sync.Mutex // guards the fields below, and all jobs
 	counter    uint64
@@ -252,24 +252,4 @@ func newCall(form string, first, second []byte) command.Call {
 		panic("BUG: " + err.Error())
 	}
 	return calls[0]
-}
-
-// Drain is for a graceful stop. It makes Draining true, and waits a few seconds for the deliveries
-// that are open.
-func (t *Tracker) Drain(ctx context.Context, slack time.Duration) {
-	t.draining.Store(true)
-	ctx, cancel := context.WithTimeout(ctx, stopTime+slack)
-	defer cancel()
-	for t.busy() && ctx.Err() == nil {
-		wait.For(ctx, tick)
-	}
-}
-
-// Draining reports whether the node must hand out no more jobs.
-func (t *Tracker) Draining() bool { return t.draining.Load() }
-
-func (t *Tracker) busy() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return len(t.jobs) > 0
 }

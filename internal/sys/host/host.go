@@ -3,6 +3,7 @@
 package host
 
 import (
+	"context"
 	"time"
 
 	"github.com/raftcask/raftcask/internal/sys/machine"
@@ -29,6 +30,9 @@ type Host struct {
 	// Compute is called again and again while a large write is evaluated. A simulation lets time
 	// pass in it, because its clock stands still while a goroutine computes.
 	Compute func()
+	// Drain is called before the node is removed from its cluster, and finishes the work that needs
+	// a member. The removal may still fail. It is nil if there is never such work.
+	Drain func(ctx context.Context)
 }
 
 // Votes is a small file of keys and values. Set returns when the value is durable. For a missing
