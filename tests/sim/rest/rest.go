@@ -38,6 +38,7 @@ var lasting = map[string]string{
 	"bitcask.committer.pending":  "Raft's own entries wait there for the next write",
 	"disk.mapping.waits":         "a score of the latest reads",
 	"fsm.holds.held":             "a hold that has ended stays until the log is next cut",
+	"redeliver.returns.jobs":     "a count of the jobs that have returned in the last day",
 	"saferaft.commits.listeners": "the followers that hear of commits",
 	"network.Names.known":        "the addresses of the other nodes",
 	"saferaft.pulses.of":         "the heartbeats for each follower",
