@@ -48,8 +48,12 @@ var focusedChanges = []change{
 	}},
 	// Only the next pop confirms a job, and nothing renews it, so a long job runs twice.
 	{"delivery-ignores-long-jobs", simulation, `job comes once`, edits{
-		{"internal/dispatch/redeliver/job.go", `j.held >= startTime`, `false`},
+		{"internal/dispatch/redeliver/job.go", `j.held >= needed`, `needed < 0`},
 		{"internal/dispatch/redeliver/job.go", `j.arrived() || now.Sub`, `!j.arrived() && now.Sub`},
+	}},
+	// A node is removed before it has confirmed its deliveries, so their jobs run twice.
+	{"removal-repeats-jobs", simulation, `job comes once`, edits{
+		{"cluster/control_answers.go", `a.OK = n.cfg.Host.Drain != nil`, `a.OK = false`},
 	}},
 	// The renewal of a delivery stays for ever.
 	{"delivery-keeps-renewal", simulation, `delivery ends`, edits{

@@ -2,7 +2,7 @@ package world
 
 // Workers take jobs from queues that --redeliver protects. No fault excuses a lost job. A job may
 // come again only if the node that gave it out has failed, or that node's links have. Slow disks,
-// overload, slow workers, graceful restarts and the death of other nodes are no cause.
+// overload, slow workers, graceful restarts, removals and the death of other nodes are no cause.
 
 import (
 	"errors"
@@ -54,6 +54,24 @@ func (p *program) startWorkers() *workers {
 	}
 	o := workload.Options{Addrs: p.addrs(respPort), Dial: p.net.DialContext, Pace: 150 * time.Millisecond}
 	return &workers{p, workload.StartWorkers(strings.ReplaceAll(p.name, " ", "-"), o, rand.New(rand.NewPCG(rand.Uint64(), 0)))}
+}
+
+// removeBusyNode is a trial, because amid faults another node's failure nearly always excuses a
+// repeat. It reports whether the run can go on.
+func (w *world) removeBusyNode() bool {
+	if !w.plan.trials.removal {
+		return true
+	}
+	if !w.await(comesBack, "all nodes are ready before a removal", w.allReady) {
+		return false
+	}
+	workers := w.newTrial("removal", 0).startWorkers()
+	time.Sleep(3*time.Second + upTo(5*time.Second))
+	m := w.anyMachine()
+	w.note("", "PHASE removal of %s", m.name)
+	w.takeOut(m, func() { w.send(w.anyMachine(), "RAFTCASK", "REMOVE", m.name) })
+	workers.finish()
+	return w.await(comesBack, "all nodes are ready after a removal", w.allReady)
 }
 
 // popAndLeave disconnects before its reply comes, or leaves it unread.
@@ -130,16 +148,16 @@ func (w *workers) failed(node int, from, to time.Time) bool {
 	for _, s := range samples {
 		failing, stopping = failing|s.failing, stopping|s.stopping
 	}
-	// A graceful stop cannot wait for a cluster that another node's failure holds up.
+	// A graceful stop or a removal cannot wait for a cluster that another node's failure holds up.
 	return failing&own != 0 || stopping&own != 0 && failing != 0
 }
 
 // noteFailure adds the machine to a sample.
 func (m *machine) noteFailure(s *sample) {
-	if m.marks.failures.Load() > 0 || m.marks.dropped.since(s.at.Add(-tickTime)) || m.leaving.Load() || !m.isSound() {
+	if m.marks.failures.Load() > 0 || m.marks.dropped.since(s.at.Add(-tickTime)) || !m.isSound() {
 		s.failing |= m.only()
 	}
-	if p := m.process.Load(); p != nil && p.ctx.Err() != nil || m.marks.stopped.since(s.at.Add(-tickTime)) {
+	if p := m.process.Load(); p != nil && p.ctx.Err() != nil || m.marks.stopped.since(s.at.Add(-tickTime)) || m.leaving.Load() {
 		s.stopping |= m.only()
 	}
 }

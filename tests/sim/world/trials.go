@@ -2,7 +2,7 @@ package world
 
 // Amid faults, the witnesses excuse much. A trial is a phase before the faults in which only one
 // thing goes wrong, so its judges can ask for more: slow disks (slowdisks.go), a leader that half
-// fails (halffailures.go), and overload (overload.go).
+// fails (halffailures.go), overload (overload.go), and the removal of a node (deliveries.go).
 
 import (
 	"context"
@@ -29,6 +29,7 @@ type trials struct {
 	bulk         bool
 	slowFollower bool
 	preferZone   bool
+	removal      bool
 	slowDisks    slowness
 }
 
@@ -38,6 +39,7 @@ func newTrials(p *plan) (t trials) {
 	if p.voters < 3 || !goruntime.Exact() {
 		return t
 	}
+	t.removal = p.redelivers()
 	failures := []string{"", "", largePackets, largePackets, stutter}
 	if p.hostNames {
 		failures = []string{largePackets, stutter, noNames, noNames, newAddress}
@@ -52,17 +54,19 @@ func newTrials(p *plan) (t trials) {
 // only returns the trial whose turn it is, if the plan has that.
 func (t trials) only(turn uint64) trials {
 	return [...]trials{
-		{slowDisks: t.slowDisks}, {halfFailure: t.halfFailure}, {bulk: t.bulk, slowFollower: t.slowFollower}, {preferZone: t.preferZone},
+		{slowDisks: t.slowDisks}, {halfFailure: t.halfFailure}, {bulk: t.bulk, slowFollower: t.slowFollower},
+		{preferZone: t.preferZone, removal: t.removal},
 	}[turn%4]
 }
 
 func (t trials) String() string {
-	return fmt.Sprintf("slow disks %v, half failure %q, bulk writers %t, slow follower %t", t.slowDisks.sync, t.halfFailure, t.bulk, t.slowFollower)
+	return fmt.Sprintf("slow disks %v, half failure %q, bulk writers %t, slow follower %t, removal %t",
+		t.slowDisks.sync, t.halfFailure, t.bulk, t.slowFollower, t.removal)
 }
 
 // runTrials reports whether the run can go on.
 func (w *world) runTrials() bool {
-	return w.slowDisks() && w.failHalf() && w.overload() && w.preferZone()
+	return w.slowDisks() && w.failHalf() && w.overload() && w.removeBusyNode() && w.preferZone()
 }
 
 // trial has the clients of a trial.
