@@ -418,3 +418,25 @@ func TestWorkerThatQuitsInAnOutageKeepsItsJob(t *testing.T) {
 		r.wantList(0, "queue:a", "dropped")
 	})
 }
+
+func TestJobThatRQDropsAtTheMemoryLimitReturns(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, protectQueues, func(r *rack) {
+		m := r.roles()
+		m[0].do("RPUSH queue:a dropped done kept last")
+		m[0].node().Group().SetMaxMemory(1)
+		refusedWorker := func() rackConn {
+			c := m[1].dial("LPOP queue:a")
+			c.send("ZADD started 1 job").gets("-OOM")
+			return c
+		}
+		exits, goesOn := refusedWorker(), refusedWorker()
+		refusedWorker()
+		goesOn.send("LPOP queue:a").gets("last")
+		time.Sleep(3 * time.Second)
+		_, _ = exits.Close(), goesOn.Close()
+		time.Sleep(3 * jobsAreBack)
+		r.wantList(0, "queue:a", "dropped")
+		r.wantNoDeliveries()
+	})
+}

@@ -15,12 +15,8 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-const (
-	// celeryStartTime replaces startTime. It covers three of the timeouts in docs/queues.md.
-	celeryStartTime = 20 * time.Second
-	// noticeTime is how long a node needs to learn of a failure at another one.
-	noticeTime = 3 * time.Second
-)
+// noticeTime is how long a node needs to learn of a failure at another one.
+const noticeTime = 3 * time.Second
 
 // ofCelery reports whether a worker of Celery has popped a job. It is a cheap test, because it sees
 // each job. Kombu writes the body first, and its workers send only BRPOP.

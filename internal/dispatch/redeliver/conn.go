@@ -12,7 +12,7 @@ import (
 )
 
 // Conn has the deliveries of one connection. Only that connection's goroutine calls its exported
-// methods. Rendered, Flushed and Close do nothing on a nil Conn.
+// methods. Answered, Rendered, Flushed and Close do nothing on a nil Conn.
 type Conn struct {
 	t        *Tracker
 	addr     net.Addr
@@ -123,6 +123,23 @@ func (c *Conn) endPop(j *job, call *command.Call, reply command.Reply) {
 	c.unrendered = append(c.unrendered, j)
 }
 
+// Answered looks at the replies to any commands. Pops still work when the memory or the disks are
+// full, but RQ then fails to record its job as started, drops it, and exits in good order.
+func (c *Conn) Answered(replies []command.Reply) {
+	if c == nil || len(c.jobs) == 0 || !slices.ContainsFunc(replies, lacksRoom) {
+		return
+	}
+	c.t.mu.Lock()
+	defer c.t.mu.Unlock()
+	for _, j := range c.jobs {
+		j.refused = true
+	}
+}
+
+func lacksRoom(r command.Reply) bool {
+	return r.IsErr() && (r.Cause() == command.CauseNoMemory || r.Cause() == command.CauseNoSpace)
+}
+
 // Rendered notes that the replies to all pops so far end before a position.
 func (c *Conn) Rendered(position int64) {
 	if c == nil || len(c.unrendered) == 0 {
@@ -208,6 +225,7 @@ func (c *Conn) Close(ctx context.Context, end End) {
 		c.move(c.jobs[:c.answered], delivered, (*job).arrived)
 	case Closed:
 		c.move(c.jobs, over, func(j *job) bool { return !j.celery && j.arrived() && began.Sub(j.arrivedAt) >= doubtTime })
+		c.move(c.jobs, over, func(j *job) bool { return j.refused })
 		c.returnDropped(ctx)
 		began = time.Now()
 	}

@@ -9,6 +9,9 @@ import (
 const (
 	// startTime is how long a library may need from the reply until it has begun the job.
 	startTime = time.Second
+	// longStartTime replaces it if the library may be about to drop the job. It covers three of the
+	// timeouts in docs/queues.md.
+	longStartTime = 20 * time.Second
 	// longestTick is the most that counts of the time between two looks. The node may have been frozen.
 	longestTick = 250 * time.Millisecond
 	// doubtTime: if a job is not confirmed this long after its arrival, the cluster has not worked.
@@ -50,6 +53,7 @@ type job struct {
 	state      state
 	list       string
 	celery     bool
+	refused    bool      // a later write of the connection has found no room; see Conn.Answered
 	confirming bool      // a pop or a report has the confirmation
 	reportedAt time.Time // when the leader was last told of the job
 
@@ -89,8 +93,8 @@ func (j *job) observe(p Progress, now time.Time) {
 // confirmable reports whether the leader must be told how the delivery has ended.
 func (j *job) confirmable() bool {
 	needed := startTime
-	if j.celery && j.conn.t.Paused() == 0 {
-		needed = celeryStartTime
+	if (j.celery || j.refused) && j.conn.t.Paused() == 0 {
+		needed = longStartTime
 	}
 	return j.state == delivered || j.state == reset || j.state == rendered && j.held >= needed && !j.broken()
 }

@@ -17,7 +17,7 @@
 //   - The connection has lasted for another second. By then a library has begun the job.
 //   - The client closes the connection, and has read everything.
 //
-// Celery needs more care with the last two (celery.go).
+// The last two need more care with Celery (celery.go), and after a refused write (Conn.Answered).
 //
 // A confirmation travels with the connection's next pop. Otherwise it goes into the node's next
 // report, which overtakes other writes as the renewal of a lease does.
