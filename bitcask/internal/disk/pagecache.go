@@ -72,15 +72,13 @@ type Waiter interface{ Pause() }
 func (c *PageCache) Value(s *Segment, offset, size uint32, expireAt int64, key, buf []byte, waiter Waiter) ([]byte, error) {
 	mem, end := s.Mapped(), int64(offset)+int64(size)
 	if end > int64(len(mem)) {
+		if !c.Has(s, offset, size) {
+			return c.coldValue(s, offset, size, expireAt, key, buf, waiter)
+		}
 		return c.unmappedValue(s, offset, size, expireAt, key, buf, waiter)
 	}
 	if !c.has(s, mem, offset, size) {
-		if waiter != nil {
-			waiter.Pause()
-		}
-		began := c.beginWait(s, offset, size)
-		value, err := s.Value(offset, size, expireAt, key, buf)
-		c.endWait(began)
+		value, err := c.coldValue(s, offset, size, expireAt, key, buf, waiter)
 		if err != nil || size > mappedBytes || c.has(s, mem, offset, size) {
 			return value, err
 		}
@@ -92,6 +90,16 @@ func (c *PageCache) Value(s *Segment, offset, size uint32, expireAt int64, key, 
 			return value, err
 		}
 	}
+	return s.Value(offset, size, expireAt, key, buf)
+}
+
+// coldValue is Value for a record that the page cache lacks.
+func (c *PageCache) coldValue(s *Segment, offset, size uint32, expireAt int64, key, buf []byte, waiter Waiter) ([]byte, error) {
+	if waiter != nil {
+		waiter.Pause()
+	}
+	began := c.beginWait(s, offset, size)
+	defer c.endWait(began)
 	return s.Value(offset, size, expireAt, key, buf)
 }
 
@@ -128,8 +136,11 @@ func (c *PageCache) unmappedValue(s *Segment, offset, size uint32, expireAt int6
 
 // Has reports whether a record can be read without the disk. It returns true if it cannot tell.
 func (c *PageCache) Has(s *Segment, offset, size uint32) bool {
-	mem := s.Mapped()
-	return int64(offset)+int64(size) > int64(len(mem)) || c.has(s, mem, offset, size)
+	if mem := s.Mapped(); int64(offset)+int64(size) <= int64(len(mem)) {
+		return c.has(s, mem, offset, size)
+	}
+	prober, ok := s.File.(vfs.CacheProber)
+	return !ok || prober.Cached(int64(offset), int64(min(size, fetchBytes)))
 }
 
 // has is Has for a record within the map. Each element of mapping.groups has an epoch in its upper
