@@ -15,7 +15,9 @@ func (e *Executor) Peek(call command.Call) command.Reply {
 	if e.adopting() && !call.Spec.Is(command.NeedsCaller) {
 		return command.NotApplied(command.ErrUnordered.Error())
 	}
-	return e.local.evaluate(e.local.reader(e.local.group.ReadTx()), &call)
+	l := e.local
+	l.observer = observer{} // no client has sent this command
+	return l.evaluate(l.reader(l.group.ReadTx()), &call)
 }
 
 // peekEffectBytes is local.effectBytes for a node that does not lead. Its result only divides a

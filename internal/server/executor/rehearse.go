@@ -144,6 +144,7 @@ func (l local) rehearse(ctx context.Context, deadline time.Time, calls []command
 		Run: func(rehearsed any, i int) {
 			tx, _ := rehearsed.(command.Tx)
 			txenv.Of(tx).Claim.Begin(r.memory)
+			l.observer.note(&calls[i])
 			calls[i].Run(tx, l.scripts)
 		},
 	})

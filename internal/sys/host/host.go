@@ -30,6 +30,9 @@ type Host struct {
 	// Compute is called again and again while a large write is evaluated. A simulation lets time
 	// pass in it, because its clock stands still while a goroutine computes.
 	Compute func()
+	// Evaluated is called each time that the node evaluates a command, with the command's name. Tests
+	// count the calls.
+	Evaluated func(command string)
 	// Drain is called before the node is removed from its cluster, and finishes the work that needs
 	// a member. The removal may still fail. It is nil if there is never such work.
 	Drain func(ctx context.Context)
