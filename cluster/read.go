@@ -40,11 +40,13 @@ func newReads(g *Group) *reads {
 func (r *reads) start() {
 	g := r.group
 	g.workers.Go(func() { r.forReads.Run(g.ctx, g.pace.readGap, r.askForReads) })
-	g.workers.Go(func() { r.forAge.Run(g.ctx, nil, func() (struct{}, error) { return struct{}{}, r.refresh() }) })
+	g.workers.Go(func() {
+		r.forAge.Run(g.ctx, g.pace.readGap, func() (struct{}, error) { return struct{}{}, r.refresh() })
+	})
 }
 
-// ReadIndex asks the leader for the index of the last acknowledged write, or of a later entry. The
-// leader answers after a majority has confirmed that it still leads.
+// ReadIndex asks the leader for the index of the last acknowledged write, or of a later entry. It
+// returns after a majority has confirmed the leader.
 func (n *Node) ReadIndex(ctx context.Context) (uint64, error) { return n.group.reads.index(ctx) }
 
 // CatchUp is like Freshen, but waits for as long as ctx allows. If the leader has answered and this
@@ -76,8 +78,7 @@ func (r *reads) catchUp(ctx context.Context) error {
 }
 
 func (r *reads) index(ctx context.Context) (uint64, error) {
-	leader, _, _, _ := r.group.Leader()
-	a, err := r.ask(ctx, leader, readIndexRequest{Waiting: r.group.feed.InUse(), Everyone: wait.AllNodes(ctx)})
+	a, err := r.askAndCheckQuorum(ctx, readIndexRequest{Waiting: r.group.feed.InUse(), Everyone: wait.AllNodes(ctx)})
 	return a.LastIndex, err
 }
 

@@ -123,7 +123,7 @@ func (r *reads) askAndCheckQuorum(ctx context.Context, req readIndexRequest) (re
 	g := r.group
 	leader, _, _, _ := g.Leader()
 	s, began := g.instance(), time.Now()
-	if s == nil || leader == "" || g.cfg.ReadLease || g.steady.Now() < time.Duration(r.restUntil.Load()) {
+	if s == nil || leader == "" || leader == g.nodeID || g.cfg.ReadLease || g.steady.Now() < time.Duration(r.restUntil.Load()) {
 		return r.ask(ctx, leader, req)
 	}
 	voters, _ := votersOf(s.servers(), "")

@@ -82,9 +82,14 @@ func (r *reads) refresh() error {
 	began := r.group.steady.Now()
 	ctx, cancel := context.WithTimeout(r.group.ctx, freshTimeout+r.group.Slack())
 	defer cancel()
-	err := r.catchUp(ctx)
-	if err == nil {
-		r.freshAt.Store(int64(began))
+	if err := r.catchUp(ctx); err != nil {
+		return err
 	}
-	return err
+	for { // questions overlap, so a later one may have had its answer
+		last := r.freshAt.Load()
+		stored := r.freshAt.CompareAndSwap(last, max(last, int64(began)))
+		if stored {
+			return nil
+		}
+	}
 }
