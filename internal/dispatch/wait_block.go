@@ -24,6 +24,8 @@ package dispatch
 // That is the only log entry of a wait on an empty queue.
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -88,11 +90,12 @@ type blocked struct {
 	waiter   waiter
 	receipt  *command.Call // command.Wait.Spent; nil if the call has no ticket
 
-	state    state
-	outage   feed.Outage
-	pushed   bool      // the feed has ended the last sleep
-	listened time.Time // when the client was last known to be there
-	uncount  func()    // from its first sleep to its end, the command counts as blocked
+	state        state
+	outage       feed.Outage
+	watchedEarly bool      // freshenOrWake has run
+	pushed       bool      // the feed has ended the last sleep
+	listened     time.Time // when the client was last known to be there
+	uncount      func()    // from its first sleep to its end, the command counts as blocked
 }
 
 // state says how far a blocked command has come. It never goes back.
@@ -201,7 +204,7 @@ func (b *blocked) round() *command.Reply {
 	var reply *command.Reply
 	if b.takes() {
 		var again bool
-		if reply, again = b.take(status); again {
+		if reply, again = b.take(status, after); again {
 			return reply
 		}
 	} else {
@@ -227,7 +230,7 @@ func (b *blocked) poll() *command.Reply {
 
 // take makes an attempt if this node's data has something for the waiter. If again is true, the
 // waiter must not sleep before its next round.
-func (b *blocked) take(s status) (reply *command.Reply, again bool) {
+func (b *blocked) take(s status, after uint64) (reply *command.Reply, again bool) {
 	queues, pushed := &b.c.d.waiting, b.pushed
 	b.pushed = false
 	supplies, fails := b.probe()
@@ -241,10 +244,34 @@ func (b *blocked) take(s status) (reply *command.Reply, again bool) {
 	case mine:
 		reply = b.race(from)
 	}
-	if reply == nil && b.state == arrived {
-		return b.freshen(), true
+	if reply != nil || b.state != arrived {
+		return reply, false
 	}
-	return reply, false
+	if s.watches && !b.watchedEarly {
+		return b.freshenOrWake(after), true
+	}
+	return b.freshen(), true
+}
+
+// freshenOrWake is freshen, but ends early if a key changes after a position. A push that was just
+// acknowledged reaches a follower long before the leader's answer does. A command does this only
+// once, so that busy keys cannot keep it from its timeout.
+func (b *blocked) freshenOrWake(after uint64) *command.Reply {
+	b.watchedEarly = true
+	ctx, cancel := context.WithCancel(b.c.ctx)
+	defer cancel()
+	w := b.feed.Watch(b.filter, after, cancel)
+	err := b.feed.Freshen(ctx)
+	_, hit, watchErr := w.Stop()
+	switch {
+	case err == nil:
+		b.state = caughtUp
+		b.outage.End()
+		return nil
+	case hit, errors.As(watchErr, new(*feed.TooOldError)):
+		return nil
+	}
+	return b.retryAfter(b.c.feedFailed(cmp.Or(watchErr, err)))
 }
 
 // probe returns what the keys have, and whether an attempt would get an error.
