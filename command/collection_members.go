@@ -235,6 +235,9 @@ func newMemberScan(cursor []byte) *memberScan {
 	return &memberScan{cursor: from, left: defaultScanCount}
 }
 
+// expected returns how many members the step reads. One more than it examines gives the cursor.
+func (s *memberScan) expected() int64 { return s.left + 1 }
+
 // parse reads the options for a collection of n members. As in Redis, those for a missing key are
 // not checked.
 func (s *memberScan) parse(options [][]byte, kind keyspace.Kind, n int) {

@@ -124,6 +124,7 @@ func runSIsMember(tx Tx, args [][]byte) Reply { return flag01(openSet(tx, args[1
 
 func runSScan(tx Tx, args [][]byte) Reply {
 	c, s := beginScan(tx, args, keyspace.Set)
+	c.Expect(s.expected())
 	return s.reply(hashOf(c).Scan(s.cursor, func(name, _ []byte) bool {
 		s.examine(name)
 		return s.more()

@@ -266,5 +266,6 @@ func streamRange(tx Tx, args [][]byte, start, end []byte, backward bool) Reply {
 		return NilArray()
 	}
 	size := streamReplySize{room: room{tx: tx}}
+	s.items.Expect(count)
 	return Array(size.entries(s.entries(from, to, backward), count)...)
 }

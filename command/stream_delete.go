@@ -164,7 +164,7 @@ func (s *stream) releaseOldest(n int64) {
 	for _, g := range slices.Collect(s.groups()) {
 		for from, more := first, true; more; {
 			spendSteps(s.tx, 1)
-			p, found := firstItem(g.allPending(from, last))
+			p, found := firstItem(g.allPending(from, last, 1))
 			if !found {
 				break
 			}
@@ -193,7 +193,7 @@ func (s *stream) removeAcknowledged(n int64, o *xaddOptions) (removed int64) {
 		run := min(n, end-kept) - removed
 		first := s.idAt(kept)
 		for i := 0; i < len(groups) && run > 0; i++ {
-			if p, found := firstItem(groups[i].allPending(first, maxStreamID)); found && p.id == first {
+			if p, found := firstItem(groups[i].allPending(first, maxStreamID, 1)); found && p.id == first {
 				kept, run = groups[i].passPending(kept, end-removed), 0
 			} else if found {
 				run = min(run, s.entriesBefore(p.id)-kept)
@@ -212,7 +212,7 @@ func (s *stream) removeAcknowledged(n int64, o *xaddOptions) (removed int64) {
 // pending in g, or else end. The oldest entry has the place 0.
 func (g *group) passPending(from, end int64) int64 {
 	id := g.stream.idAt(from)
-	for p := range g.allPending(id, maxStreamID) {
+	for p := range g.allPending(id, maxStreamID, 1) {
 		spendSteps(g.stream.tx, 1)
 		if p.id.less(id) { // its entry is deleted
 			continue

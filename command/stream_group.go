@@ -183,13 +183,13 @@ func runXPending(tx Tx, args [][]byte) Reply {
 	count := integer(rest[2])
 	from, to := startID(rest[0]), endID(rest[1])
 	g := openGroup(tx, args)
-	all := g.allPending(from, to)
+	all := g.allPending(from, to, max(count, 1))
 	if len(rest) > 3 {
 		c, found := g.consumer(rest[3])
 		if !found {
 			return Array()
 		}
-		all = g.pendingOf(c, from, to)
+		all = g.pendingOf(c, from, to, max(count, 1))
 	}
 	var size streamReplySize
 	var list []Reply
@@ -353,11 +353,11 @@ func runXAutoClaim(tx Tx, args [][]byte) Reply {
 	}
 	c.group = openGroup(tx, args)
 	c.by = c.group.join(args[3])
-	p, more := firstItem(c.group.allPending(from, maxStreamID))
+	p, more := firstItem(c.group.allPending(from, maxStreamID, 1))
 	for looks := 10 * count; more && looks > 0 && int64(len(c.claimed)+len(c.removed)) < count; looks-- {
 		c.try(p, true)
 		if from, more = p.id.next(); more {
-			p, more = firstItem(c.group.allPending(from, maxStreamID))
+			p, more = firstItem(c.group.allPending(from, maxStreamID, 1))
 		}
 	}
 	if c.save(); !more {

@@ -141,7 +141,7 @@ func runXInfoStream(tx Tx, args [][]byte) Reply {
 	}
 	count := parseFullCount(args)
 	return Map(append(pairs,
-		BulkString("entries"), Array(size.entries(s.entriesAfter(streamID{}), count)...),
+		BulkString("entries"), Array(size.entries(s.entriesAfter(streamID{}, count), count)...),
 		BulkString("groups"), describeEach(s.groups(), math.MaxInt64, func(g *group) Reply { return g.describe(first.id, count, &size) }),
 	)...)
 }
@@ -174,7 +174,7 @@ func (g *group) describe(first streamID, count int64, size *streamReplySize) Rep
 		BulkString("entries-read"), g.entriesRead(),
 		BulkString("lag"), g.lag(first),
 		BulkString("pel-count"), Int(g.countPending()),
-		BulkString("pending"), describeEach(g.allPending(streamID{}, maxStreamID), count, func(p pending) Reply {
+		BulkString("pending"), describeEach(g.allPending(streamID{}, maxStreamID, count), count, func(p pending) Reply {
 			return size.counted(Array(p.id.reply(), Bulk(p.owner), Int(unix(p.delivered)), Int(p.deliveries)))
 		}),
 		BulkString("consumers"), describeEach(g.consumers(), math.MaxInt64, func(c *consumer) Reply {
@@ -183,7 +183,7 @@ func (g *group) describe(first streamID, count int64, size *streamReplySize) Rep
 				BulkString("seen-time"), Int(unix(c.seen)),
 				BulkString("active-time"), Int(unix(c.active)),
 				BulkString("pel-count"), Int(g.countPendingOf(c)),
-				BulkString("pending"), describeEach(g.pendingOf(c, streamID{}, maxStreamID), count, func(p pending) Reply {
+				BulkString("pending"), describeEach(g.pendingOf(c, streamID{}, maxStreamID, count), count, func(p pending) Reply {
 					return size.counted(Array(p.id.reply(), Int(unix(p.delivered)), Int(p.deliveries)))
 				}),
 			)

@@ -146,7 +146,7 @@ func runXRead(tx Tx, args [][]byte) Reply {
 		case IsWord(r.ids[i], ">"):
 			return Err("ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.")
 		}
-		if entries := size.entries(s.entriesAfter(idArg(r.ids[i], 0)), r.count); len(entries) > 0 {
+		if entries := size.entries(s.entriesAfter(idArg(r.ids[i], 0), r.count), r.count); len(entries) > 0 {
 			found = append(found, Array(Bulk(key), Array(entries...)))
 		}
 	}
@@ -221,7 +221,7 @@ const maxDeliveryBytes = 4 << 20
 func (g *group) deliverNew(r *streamRead, size *streamReplySize) (entries []Reply) {
 	c := g.join(r.consumer)
 	var ids []streamID
-	for e := range g.stream.entriesAfter(g.last) {
+	for e := range g.stream.entriesAfter(g.last, r.count) {
 		ids, entries = append(ids, e.id), append(entries, size.entry(e))
 		if size.add(len(c.name)); int64(len(ids)) == r.count || size.bytes >= maxDeliveryBytes {
 			break
@@ -252,7 +252,7 @@ func (g *group) deliverAgain(r *streamRead, after streamID, size *streamReplySiz
 	c := g.join(r.consumer)
 	from, _ := after.next() // asksForNew has taken the highest id
 	var again []pending
-	for p := range g.pendingOf(c, from, maxStreamID) {
+	for p := range g.pendingOf(c, from, maxStreamID, r.count) {
 		e, found := g.stream.entry(p.id)
 		if found {
 			again = append(again, p)

@@ -151,11 +151,13 @@ func (s *stream) entries(from, to streamID, backward bool) iter.Seq[streamEntry]
 	}
 }
 
-func (s *stream) entriesAfter(id streamID) iter.Seq[streamEntry] {
+// entriesAfter yields the entries with a higher id. The caller will take count of them, or all for 0.
+func (s *stream) entriesAfter(id streamID, count int64) iter.Seq[streamEntry] {
 	if !id.less(s.last) { // a reader that is up to date needs only the head
 		return func(func(streamEntry) bool) {}
 	}
 	from, _ := id.next()
+	s.items.Expect(count)
 	return s.entries(from, maxStreamID, false)
 }
 
@@ -423,9 +425,11 @@ func decodePending(id streamID, v varints) pending {
 	return p
 }
 
-// allPending yields the pending entries between two ids, both included.
-func (g *group) allPending(from, to streamID) iter.Seq[pending] {
+// allPending yields the pending entries between two ids, both included. The caller will take
+// about count of them, or all for 0.
+func (g *group) allPending(from, to streamID, count int64) iter.Seq[pending] {
 	return func(yield func(pending) bool) {
+		g.stream.items.Expect(count)
 		for _, item := range g.stream.items.Ascend(g.stream.between(g.part(pendingPart), from, to)) {
 			if !yield(decodePending(idAtEnd(item.Key), item.Value)) {
 				return
@@ -435,8 +439,9 @@ func (g *group) allPending(from, to streamID) iter.Seq[pending] {
 }
 
 // pendingOf is allPending for the entries of one consumer.
-func (g *group) pendingOf(c *consumer, from, to streamID) iter.Seq[pending] {
+func (g *group) pendingOf(c *consumer, from, to streamID, count int64) iter.Seq[pending] {
 	return func(yield func(pending) bool) {
+		g.stream.items.Expect(count)
 		for _, item := range g.stream.items.Ascend(g.stream.between(g.owned(c.number), from, to)) {
 			p, found := g.pending(idAtEnd(item.Key))
 			if !found {

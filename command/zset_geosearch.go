@@ -212,6 +212,9 @@ func (q *geoQuery) inArea(tx Tx) iter.Seq[place] {
 	return func(yield func(place) bool) {
 		z, work := q.source, openOperands(tx, nil)
 		for from, to := range q.area.Ranges() {
+			if q.any {
+				z.Tree.Expect(q.count)
+			}
 			for member, score := range z.Range(z.Below(from, false), z.Below(to, false), false) {
 				work.step(member)
 				meters, ok := q.area.Contains(geo.At(score))

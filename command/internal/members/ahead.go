@@ -68,3 +68,6 @@ func (z Sorted) readAhead(from, to int) {
 func nameOfScored(item tree.Item) []byte {
 	return hashed(byName, item.Key[min(len(item.Key), len(byScore)+scoreBytes):])
 }
+
+// Expect is Tree.Expect.
+func (f *Fields) Expect(items int64) { f.tree.Expect(items) }
