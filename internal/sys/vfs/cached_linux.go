@@ -11,8 +11,12 @@ import (
 
 // mincoreMayKill reports whether systemd may filter this process's system calls. The usual filter,
 // @system-service, lacks mincore and kills the caller, so there is no way to try. The filters of
-// container runtimes allow the call.
+// container runtimes allow the call. So does the shipped unit, which says so in a variable. Its name
+// lacks the prefix of the settings, so that earlier releases ignore it.
 var mincoreMayKill = sync.OnceValue(func() bool {
+	if os.Getenv("MINCORE_ALLOWED") == "1" {
+		return false
+	}
 	mode, _ := unix.PrctlRetInt(unix.PR_GET_SECCOMP, 0, 0, 0, 0) // fails if the kernel has no filters
 	_, err := os.Stat("/run/systemd/system")
 	return mode == unix.SECCOMP_MODE_FILTER && (!isNotExist(err) || os.Getenv("INVOCATION_ID") != "")
