@@ -50,6 +50,22 @@ func (s *Store) ReadCached(key []byte, maxBytes int) ([]byte, Item, error) {
 // many keys before you get them, and the disk reads them at the same time.
 func (s *Store) Fetch(key []byte) (cached bool) { return s.withRecord(key, (*disk.PageCache).Fetch) }
 
+// FetchAll is Fetch for several keys. Values that lie next to each other take one read together.
+func (s *Store) FetchAll(keys [][]byte) {
+	l := s.visible.readers.enter()
+	defer l.leave()
+	records := make([]disk.Extent, 0, len(keys))
+	for _, key := range keys {
+		if it, seg, err := s.visible.find(key, false); err == nil {
+			records = append(records, disk.Extent{Segment: seg.Segment, Offset: it.Offset, Size: it.Size})
+		}
+	}
+	s.visible.cache.FetchAll(records)
+}
+
+// Cached reports whether a get of key needs no disk. It returns false if the system cannot tell.
+func (s *Store) Cached(key []byte) bool { return s.withRecord(key, (*disk.PageCache).SurelyHas) }
+
 // Preload reads the values of keys into the page cache, all at the same time, and waits for them.
 // It checks nothing, and leaves errors to the gets that follow.
 func (s *Store) Preload(keys [][]byte) {

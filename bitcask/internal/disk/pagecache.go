@@ -83,9 +83,26 @@ func (c *PageCache) Value(s *Segment, offset, size uint32, expireAt int64, key, 
 			return value, err
 		}
 		// The file system has a cache of its own, as ZFS does. Only the map fills the page cache.
+		return s.cachedValue(mem[offset:end], offset, expireAt, key, buf)
 	}
+	slow := &s.mapping.slow
+	if !slow.wantsSample() {
+		return s.cachedValue(mem[offset:end], offset, expireAt, key, buf)
+	}
+	if slow.frequent() {
+		return c.unmappedValue(s, offset, size, expireAt, key, buf, waiter)
+	}
+	began := time.Now()
+	value, err := s.cachedValue(mem[offset:end], offset, expireAt, key, buf)
+	slow.note(time.Since(began), size)
+	return value, err
+}
+
+// cachedValue is Value for a record in the map that the page cache has.
+func (s *Segment) cachedValue(record []byte, offset uint32, expireAt int64, key, buf []byte) ([]byte, error) {
+	size := uint32(len(record))
 	if n := ValueLen(size, len(key), expireAt, s.Kind == MergedSegment); n >= 0 && size <= mappedBytes {
-		value, err := s.mappedValue(mem[offset:end], int(size)-n, offset, key, buf)
+		value, err := s.mappedValue(record, int(size)-n, offset, key, buf)
 		if err == nil || !errors.Is(err, errFault) {
 			return value, err
 		}
@@ -106,7 +123,7 @@ func (c *PageCache) coldValue(s *Segment, offset, size uint32, expireAt int64, k
 // OneValue is Value for a read that is not one of many. In a cold store, a record between uncached
 // pages has probably just arrived, and its first page fault costs far more than a system call.
 func (c *PageCache) OneValue(s *Segment, offset, size uint32, expireAt int64, key, buf []byte) ([]byte, error) {
-	if c.coldUntil.Load() != 0 && c.isolated(s, offset, size) {
+	if c.coldUntil.Load() != 0 && !s.mapping.slow.frequent() && c.isolated(s, offset, size) {
 		return s.Value(offset, size, expireAt, key, buf)
 	}
 	return c.Value(s, offset, size, expireAt, key, buf, nil)
@@ -128,7 +145,9 @@ func (c *PageCache) unmappedValue(s *Segment, offset, size uint32, expireAt int6
 	}
 	began := time.Now()
 	value, err := s.Value(offset, size, expireAt, key, buf)
-	if took := time.Since(began); took > usualWait/2 && size <= fetchBytes && err == nil {
+	took := time.Since(began)
+	s.mapping.slow.note(took, size)
+	if took > usualWait/2 && size <= fetchBytes && err == nil {
 		c.noteWait(took)
 	}
 	return value, err
@@ -141,6 +160,13 @@ func (c *PageCache) Has(s *Segment, offset, size uint32) bool {
 	}
 	prober, ok := s.File.(vfs.CacheProber)
 	return !ok || prober.Cached(int64(offset), int64(min(size, fetchBytes)))
+}
+
+// SurelyHas is Has, but returns false if it cannot tell.
+func (c *PageCache) SurelyHas(s *Segment, offset, size uint32) bool {
+	_, probes := s.File.(vfs.CacheProber)
+	tells := probes || s.Mapped() != nil && !s.mapping.slow.frequent()
+	return tells && c.Has(s, offset, size)
 }
 
 // has is Has for a record within the map. Each element of mapping.groups has an epoch in its upper
@@ -201,29 +227,6 @@ func (c *PageCache) endEpochLater(began time.Time) {
 	})
 }
 
-// Fetch lets the disk begin to read a record, unless the page cache has it.
-func (c *PageCache) Fetch(s *Segment, offset, size uint32) (cached bool) {
-	if c.Has(s, offset, size) {
-		return true
-	}
-	c.noteMiss(usualWait) // or reading ahead would end as soon as it works
-	select {
-	case c.threads <- struct{}{}: // the call waits if the disk's queue is full
-		s.fetch(offset, size)
-		<-c.threads
-	default:
-	}
-	return false
-}
-
-func (s *Segment) fetch(offset, size uint32) {
-	if f, ok := s.File.(vfs.Fetcher); ok {
-		b, _ := smallRecords.Get().(*[mappedBytes]byte)
-		defer smallRecords.Put(b)
-		f.Fetch(int64(offset), int64(min(size, fetchBytes)), b[:])
-	}
-}
-
 // Load reads a record into the page cache. It leaves errors to the reader of the value.
 func (c *PageCache) Load(s *Segment, offset, size uint32) {
 	if c.Has(s, offset, size) {
@@ -246,7 +249,7 @@ func (c *PageCache) beginWait(s *Segment, offset, size uint32) (began time.Time)
 	began = time.Now()
 	c.waiting.Add(1)
 	c.threads <- struct{}{}
-	s.fetch(offset, size)
+	s.fetch(offset, min(size, fetchBytes))
 	runtime.Gosched()
 	return began
 }
