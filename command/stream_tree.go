@@ -190,6 +190,9 @@ func (s *stream) rank(key []byte) int {
 // between returns the ranks of the items under a prefix whose ids are from one to another.
 func (s *stream) between(prefix []byte, from, to streamID) (start, end int) {
 	start = s.rank(from.under(prefix))
+	if to == maxStreamID && string(prefix) == entriesPrefix { // entries come last, so no leaf need be read
+		return start, s.items.Len()
+	}
 	return start, max(start, s.rank(append(to.under(prefix), 0)))
 }
 
