@@ -2,7 +2,11 @@ package members
 
 // This file tells a tree what will be read, so that the waits for the disk overlap.
 
-import "github.com/raftcask/raftcask/internal/data/tree"
+import (
+	"bytes"
+
+	"github.com/raftcask/raftcask/internal/data/tree"
+)
 
 // Gather comes before names[0], names[step] and so on are used; see Tree.Gather.
 func (h Hash) Gather(names [][]byte, step int) {
@@ -48,9 +52,9 @@ func (z Sorted) GatherPut(all []Scored) {
 	z.Tree.Gather(len(all), func(i int) []byte { return scored(Sortable(all[i].Score), all[i].Member) })
 }
 
-// readAhead comes before the members with the ranks from … to-1 are removed. At either end, the set
+// ReadAhead comes before the members with the ranks from … to-1 are removed. At either end, the set
 // may be a queue.
-func (z Sorted) readAhead(from, to int) {
+func (z Sorted) ReadAhead(from, to int) {
 	if from > 0 && to < z.Len() {
 		return
 	}
@@ -62,6 +66,23 @@ func (z Sorted) readAhead(from, to int) {
 		z.At(from) // the look-ahead needs the present counts on this path
 		return next
 	})
+}
+
+// Upcoming returns up to n of the lowest or highest members of the sorted set with a head; see
+// tree.Upcoming.
+func Upcoming(disk tree.Disk, head []byte, n int, highest bool) (names [][]byte) {
+	end := func(items int) int {
+		if highest {
+			return items
+		}
+		return items / 2
+	}
+	for _, item := range tree.Upcoming(disk, head, n, highest, end) {
+		if key, ok := bytes.CutPrefix(item.Key, []byte(byScore)); ok && len(key) >= scoreBytes {
+			names = append(names, key[scoreBytes:])
+		}
+	}
+	return names
 }
 
 // nameOfScored returns the key of a member's other item. The look-ahead may pass any item.

@@ -76,7 +76,9 @@ func (t *Tree) peek(n *node, i int, cache *Cache) *node {
 	if c.node != nil {
 		return c.node
 	}
-	below, err := decodeChild(t.store.Read(recordKey(keyspace.NodePrefix, t.id, c.number)), n.level, c, cache)
+	record := t.store.Read(t.keyOf(c))
+	t.largestRead = max(t.largestRead, len(record))
+	below, err := decodeChild(record, n.level, c, cache)
 	if err != nil {
 		t.store.Fail(err)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/mvcc"
 	"github.com/raftcask/raftcask/internal/data/txenv"
 	"github.com/raftcask/raftcask/internal/sys/headroom"
 )
@@ -30,15 +31,24 @@ const (
 
 // rehearsals is what the rehearsals of a node share.
 type rehearsals struct {
-	disk             func() txenv.ReadDisk // returns nil for the Group of another program
-	running, waiting chan struct{}
-	memory           *headroom.Budget
+	disk func() txenv.ReadDisk // returns nil for the Group of another program
+	// Renewals have places of their own, so that they wait for no other rehearsal.
+	ordinary, renewals semaphores
+	misses             missHistory
+	memory             *headroom.Budget
+}
+
+// semaphores are those of a txenv.Rehearsal.
+type semaphores struct{ running, waiting chan struct{} }
+
+func newSemaphores() semaphores {
+	return semaphores{make(chan struct{}, runningRehearsals), make(chan struct{}, waitingRehearsals)}
 }
 
 func newRehearsals(group Group) *rehearsals {
 	return &rehearsals{
-		disk:    sync.OnceValue(func() txenv.ReadDisk { return diskOf(group.ReadTx()) }),
-		running: make(chan struct{}, runningRehearsals), waiting: make(chan struct{}, waitingRehearsals),
+		disk:     sync.OnceValue(func() txenv.ReadDisk { return diskOf(group.ReadTx()) }),
+		ordinary: newSemaphores(), renewals: newSemaphores(), misses: missHistory{began: time.Now()},
 		memory: headroom.NewBudget(func() int64 { return rehearsalMemory }, nil),
 	}
 }
@@ -57,19 +67,24 @@ func (r *rehearsals) needed() bool {
 	return disk != nil && disk.Cold()
 }
 
-// rehearseWrites reads what batches will need in the proposer. Renewals never wait for that.
+// rehearseWrites reads what batches will need in the proposer. It leaves out the commands that will
+// probably find everything cached.
 func (l local) rehearseWrites(ctx context.Context, deadline time.Time, batches ...[]command.Call) {
 	if !l.rehearsals.needed() {
 		return
 	}
 	var parts []command.Call
 	for _, calls := range batches {
-		if command.OnlyRenew(calls) {
-			return
-		}
 		parts = appendParts(parts, calls)
 	}
-	l.rehearse(ctx, deadline, parts)
+	history, doubtful := &l.rehearsals.misses, parts[:0]
+	var footprints []footprint
+	for i := range parts {
+		if f := footprintOf(l.rehearsals.disk(), &parts[i]); history.mayMiss(f) {
+			doubtful, footprints = append(doubtful, parts[i]), append(footprints, f)
+		}
+	}
+	l.rehearse(ctx, deadline, doubtful, func(i int, missed bool) { history.noteRehearsal(footprints[i], missed) })
 }
 
 // readAhead comes before read i of a pipeline. It lets the disk read for the following ones too.
@@ -79,8 +94,8 @@ func (l local) readAhead(ctx context.Context, r *reader, calls []command.Call, i
 	}
 	r.ahead = min(i+readsAhead, len(calls))
 	parts := appendParts(nil, calls[i:r.ahead])
-	if len(parts) == 1 && (usesOneKey(parts[0].Spec) || parts[0].Spec.Name == "mget") {
-		return // such a command reads ahead by itself
+	if len(parts) == 1 && overlapsItsReads(&parts[0]) {
+		return
 	}
 	others, view := parts[:0], l.group.ReadTx()
 	for i := range parts {
@@ -90,7 +105,20 @@ func (l local) readAhead(ctx context.Context, r *reader, calls []command.Call, i
 		}
 	}
 	deadline, _ := ctx.Deadline()
-	l.rehearse(ctx, deadline, others)
+	l.rehearse(ctx, deadline, others, nil)
+}
+
+// overlapsItsReads reports whether a rehearsal would save a single read no wait.
+func overlapsItsReads(call *command.Call) bool {
+	switch call.Spec.Name {
+	case "mget", "consul|get":
+		return true
+	case "xread":
+		return command.IsWord(call.Args[len(call.Args)-3], "STREAMS")
+	case "etcd|read":
+		return mvcc.VerbOf(call.Args[2]) == mvcc.Range
+	}
+	return usesOneKey(call.Spec)
 }
 
 // fetchNamed lets the disk read the records that a read names, if it needs no others. A rehearsal
@@ -98,20 +126,31 @@ func (l local) readAhead(ctx context.Context, r *reader, calls []command.Call, i
 func (l local) fetchNamed(view ReadTx, call *command.Call) (done bool) {
 	disk := l.rehearsals.disk()
 	switch spec := call.Spec; {
-	case spec.Name == "mget" && len(call.Args) > wideKeys:
+	case readsNoValue(spec), spec.Name == "mget" && len(call.Args) > wideKeys:
 		return true
 	case spec.Name == "mget", spec.Name == "get":
 		for _, key := range call.Args[1:] {
 			disk.Fetch(keyspace.InDatabase(call.DB, key))
 		}
 		return true
-	case !usesOneKey(spec) || spec.Group == "generic" || spec.FirstKey >= len(call.Args): // TTL and the like read no value
+	case !usesOneKey(spec) || spec.Group == "generic" || spec.FirstKey >= len(call.Args):
 		return false
 	}
 	key := keyspace.InDatabase(call.DB, call.Args[call.Spec.FirstKey])
-	disk.Fetch(key)
-	meta, _ := view.Lookup(key)
+	meta, found := view.Lookup(key)
+	// The index has the length of a plain string.
+	if found && (meta.Kind != keyspace.String || call.Spec.Name != "strlen" && call.Spec.Name != "memory|usage") {
+		disk.Fetch(key)
+	}
 	return meta.Kind&keyspace.HasNodes == 0
+}
+
+func readsNoValue(s *command.Spec) bool {
+	switch s.Name {
+	case "exists", "watch", "ttl", "pttl", "type":
+		return true
+	}
+	return false
 }
 
 // appendParts appends calls without their tickets, and takes transactions apart. It leaves out the
@@ -130,16 +169,24 @@ func appendParts(parts, calls []command.Call) []command.Call {
 }
 
 func usesOneKey(s *command.Spec) bool {
-	return s.FirstKey > 0 && s.FirstKey == s.LastKey && !s.Script && !slices.Contains(s.Flags, "movablekeys")
+	return s.FirstKey == s.LastKey && namesItsKeys(s)
 }
 
-func (l local) rehearse(ctx context.Context, deadline time.Time, calls []command.Call) {
+func namesItsKeys(s *command.Spec) bool {
+	return s.FirstKey > 0 && !s.Script && !slices.Contains(s.Flags, "movablekeys")
+}
+
+func (l local) rehearse(ctx context.Context, deadline time.Time, calls []command.Call, report func(i int, missed bool)) {
 	if len(calls) == 0 {
 		return
 	}
 	r := l.rehearsals
+	places := r.ordinary
+	if command.OnlyRenew(calls) {
+		places = r.renewals
+	}
 	r.disk().Rehearse(ctx, txenv.Rehearsal{
-		N: len(calls), Deadline: deadline, Running: r.running, Waiting: r.waiting,
+		N: len(calls), Deadline: deadline, Running: places.running, Waiting: places.waiting, Report: report,
 		OneKey: func(i int) bool { return usesOneKey(calls[i].Spec) },
 		Run: func(rehearsed any, i int) {
 			tx, _ := rehearsed.(command.Tx)

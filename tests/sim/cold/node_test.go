@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -27,12 +28,13 @@ import (
 type pagedStore struct {
 	*bitcask.Store
 
-	mu      sync.Mutex
-	delay   time.Duration // of Preload
-	evicted uint64        // records up to this version are not cached, unless they are in loaded
-	loaded  map[string]bool
-	stalls  []string // the keys for which a Read has waited, one at a time
-	rounds  int      // calls of Preload
+	mu        sync.Mutex
+	delay     time.Duration // of Preload
+	stallTime time.Duration // of a Read that waits
+	evicted   uint64        // records up to this version are not cached, unless they are in loaded
+	loaded    map[string]bool
+	stalls    []string // the keys for which a Read has waited, one at a time
+	rounds    int      // calls of Preload
 }
 
 func (s *pagedStore) evict(delay time.Duration) {
@@ -70,11 +72,36 @@ func (s *pagedStore) Fetch(key []byte) (cached bool) {
 	return cached
 }
 
+func (s *pagedStore) FetchAll(keys [][]byte) {
+	for _, key := range keys {
+		s.Fetch(key)
+	}
+}
+
+func (s *pagedStore) Cached(key []byte) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.hasLocked(key)
+}
+
+// loadedBytes returns the size of the values that the disk has read since evict, if they still exist.
+func (s *pagedStore) loadedBytes() (bytes int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for key := range s.loaded {
+		it, _ := s.Lookup([]byte(key))
+		bytes += it.ValueLen
+	}
+	return bytes
+}
+
 func (s *pagedStore) Read(key []byte, maxBytes int) ([]byte, bitcask.Item, error) {
 	if cached := s.Fetch(key); !cached {
 		s.mu.Lock()
 		s.stalls = append(s.stalls, string(key))
+		stallTime := s.stallTime
 		s.mu.Unlock()
+		time.Sleep(stallTime)
 	}
 	return s.Store.Read(key, maxBytes)
 }
@@ -102,11 +129,13 @@ func (s *pagedStore) Preload(keys [][]byte) {
 // node is a group of one node that commits each entry at once.
 type node struct {
 	*propose.Proposer
-	t        *testing.T
-	store    *pagedStore
-	counters propose.Counters
-	executor *executor.Executor
-	shown    journal
+	t           *testing.T
+	store       *pagedStore
+	counters    propose.Counters
+	executor    *executor.Executor
+	config      executor.Config
+	evaluations atomic.Int64
+	shown       journal
 }
 
 // journal has what a node shows besides replies and data: events, log lines and statistics.
@@ -139,12 +168,14 @@ func newNode(t *testing.T, fs vfs.FS) *node {
 		Timeout: time.Minute, EntryBytes: 512 << 10, InFlight: 1, QueueBytes: 64 << 20, MaxValueBytes: 1 << 20,
 		Doubt: func() time.Duration { return 0 }, Counters: &n.counters, Logger: quiet,
 	})
-	n.executor = executor.New(executor.Config{Group: n, Turns: turns.New(1), Scripts: eval.New(eval.Limits{
+	n.config = executor.Config{Group: n, Turns: turns.New(1), Scripts: eval.New(eval.Limits{
 		Logger:      slog.New(slog.NewTextHandler(&n.shown, &slog.HandlerOptions{ReplaceAttr: withoutTime})),
 		Ran:         func(c command.Call, failed bool, _ time.Duration) { fmt.Fprintln(&n.shown, c.Spec.Name, failed) },
 		Administers: func(command.Caller, [][]byte) { fmt.Fprintln(&n.shown, "audit") },
 		Subscribers: func(command.Call) command.Reply { fmt.Fprintln(&n.shown, "subscribers"); return command.Int(0) },
-	})})
+	})}
+	n.config.Evaluated = func(string) { n.evaluations.Add(1) }
+	n.executor = executor.New(n.config)
 	n.Start()
 	n.SetTerm(1)
 	t.Cleanup(func() {
@@ -160,6 +191,12 @@ func newNode(t *testing.T, fs vfs.FS) *node {
 		t.Fatal(errs)
 	}
 	return n
+}
+
+// forgetMisses makes the node forget which commands have found their data cached.
+func (n *node) forgetMisses() {
+	n.executor.Close()
+	n.executor = executor.New(n.config)
 }
 
 func withoutTime(_ []string, a slog.Attr) slog.Attr {

@@ -28,6 +28,7 @@ var byChance = []string{"srandmember", "hrandfield", "zrandmember", "randomkey",
 func (w *twins) send(call command.Call, exact bool) {
 	t := w.cold.t
 	w.cold.store.evict(0)
+	w.cold.forgetMisses()
 	calls := []command.Call{call, callOf("EXISTS", "k")} // a single read is not rehearsed
 	var seen [2]string
 	for i, n := range []*node{w.warm, w.cold} {

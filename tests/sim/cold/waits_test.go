@@ -121,6 +121,7 @@ func TestColdWritesDelayNoOtherWrite(t *testing.T) {
 			n := newNode(t, simdisk.NewMem())
 			n.must(append(many(64, "SET k# 1"), many(1, "SET lock me")...)...)
 			n.store.evict(delay)
+			n.store.Fetch([]byte("lock"))
 			began := time.Now()
 			var clients sync.WaitGroup
 			for _, call := range many(64, "INCR k#") {
