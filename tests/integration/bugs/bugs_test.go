@@ -33,6 +33,7 @@ func TestChangesFitTheCode(t *testing.T) {
 	for _, c := range changes {
 		regexp.MustCompile(c.expect)
 		pkg, test := c.where()
+		test, _, _ = strings.Cut(test, "/")
 		files, _ := filepath.Glob(filepath.Join(root, pkg, "*_test.go")) // the pattern is good
 		if !slices.ContainsFunc(files, func(file string) bool {
 			text, _ := os.ReadFile(file)

@@ -12,6 +12,7 @@ var changes = slices.Concat(
 	failoverChanges,
 	replicationChanges,
 	readChanges,
+	costChanges,
 	writeChanges,
 	diskChanges,
 	logChanges,
