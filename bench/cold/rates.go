@@ -71,6 +71,9 @@ func (m *rates) start(ctx context.Context, chosen []row) error {
 		if !c.isEtcd() {
 			_, err = send(ctx, c.atLeader(), 4, m.users/batch, timeout, func(i int) [][]string { return records(users[i*batch:][:batch]) })
 		}
+		if err == nil && !c.isEtcd() {
+			_, err = send(ctx, c.atLeader(), 4, m.users/batch, timeout, func(i int) [][]string { return each("RPUSH ids #")(m.order[i*batch:][:batch]) })
+		}
 		if err == nil && withEtcd {
 			_, err = sendEtcd(ctx, c, 4, m.users/batch, timeout, func(client *etcd.Client, i int) error {
 				var puts []etcd.Op

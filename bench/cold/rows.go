@@ -35,7 +35,7 @@ var small, job, padding = strings.Repeat("v", 200), strings.Repeat("j", 600), st
 
 // records has the keys of a user. They take more than a page, so that no read serves two users.
 var records = each("SET session:# "+small, "SET visits:# 1", "HSET user:# name "+small, "HSET cart:# item 1", "HSET seen:# at 1",
-	"HSET job:# data "+small, "RPUSH queue "+job, "SET page:# "+padding)
+	"HSET job:# data "+small, "HSET task:# data "+small, "RPUSH queue "+job, "SET page:# "+padding)
 
 var rows = []row{
 	{name: "warm SET", clients: 64, width: 1, target: 0.97, warm: true, resp: each("SET new:# x")},
@@ -43,19 +43,20 @@ var rows = []row{
 	{name: "warm GET", clients: 64, width: 1, target: 0.97, warm: true, resp: each("GET session:#")},
 	{name: "warm MGET of 100", clients: 8, width: 100, target: 0.97, warm: true, resp: mget},
 	{name: "warm LPOP", clients: 64, width: 2, warm: true, once: true, resp: pop},
-	{name: "10 MGETs of 100, one value cold", clients: 8, width: 1, target: 0.9, hot: true, resp: mostlyHot},
-	{name: "cold GET", clients: 64, width: 1, target: 4, resp: each("GET session:#")},
-	{name: "cold MGET of 100", clients: 1, width: 100, target: 25, resp: mget},
-	{name: "cold pipeline of 100 GETs", clients: 1, width: 100, resp: each("GET session:#")},
-	{name: "cold HSET", clients: 64, width: 1, target: 7, resp: each("HSET user:# seen 1")},
-	{name: "cold INCR through all nodes", clients: 64, width: 1, target: 7, everywhere: true, resp: each("INCR visits:#")},
-	{name: "cold script", clients: 64, width: 1, target: 6, resp: evaluate},
-	{name: "cold pipeline of 50 HSETs", clients: 8, width: 50, target: 15, resp: each("HSET cart:# item 2")},
-	{name: "ms for a SET beside cold HSETs", clients: 64, width: 1, target: 0.2, beside: true, resp: each("HSET seen:# at 2")},
-	{name: "cold LPOP", clients: 64, width: 2, resp: pop}, // the two rows share the queue
-	{name: "cold get of etcd's API", clients: 64, width: 1, etcd: etcdGet},
-	{name: "cold list of 100, etcd's API", clients: 1, width: 400, etcd: etcdList},
-	{name: "cold put of etcd's API", clients: 64, width: 1, etcd: etcdPut},
+	{name: "10 MGETs of 100, one value cold", clients: 8, width: 1, target: 0.95, hot: true, resp: mostlyHot},
+	{name: "cold GET", clients: 64, width: 1, target: 0.95, resp: each("GET session:#")},
+	{name: "cold MGET of 100", clients: 1, width: 100, target: 0.95, resp: mget},
+	{name: "cold pipeline of 100 GETs", clients: 1, width: 100, target: 0.95, resp: each("GET session:#")},
+	{name: "cold HSET", clients: 64, width: 1, target: 0.95, resp: each("HSET user:# seen 1")},
+	{name: "cold INCR through all nodes", clients: 64, width: 1, target: 0.95, everywhere: true, resp: each("INCR visits:#")},
+	{name: "cold script", clients: 64, width: 1, target: 0.95, resp: evaluate},
+	{name: "cold pipeline of 50 HSETs", clients: 8, width: 50, target: 0.95, resp: each("HSET cart:# item 2")},
+	{name: "ms for a SET beside cold HSETs", clients: 64, width: 1, target: 1.05, beside: true, resp: each("HSET seen:# at 2")},
+	{name: "cold LPOP", clients: 64, width: 2, target: 0.95, resp: pop}, // the two rows share the queue
+	{name: "cold backlog of scripts", clients: 64, width: 1, target: 0.95, resp: takeJob},
+	{name: "cold get of etcd's API", clients: 64, width: 1, target: 0.95, etcd: etcdGet},
+	{name: "cold list of 100, etcd's API", clients: 1, width: 400, target: 0.95, etcd: etcdList},
+	{name: "cold put of etcd's API", clients: 64, width: 1, target: 0.95, etcd: etcdPut},
 }
 
 // each sends some commands for each user, whose number replaces #.
@@ -93,6 +94,12 @@ func mostlyHot(users []int) (pipeline [][]string) {
 }
 
 func pop([]int) [][]string { return [][]string{{"LPOP", "queue"}} }
+
+// takeJob pops an id, and reads its job. The ids are in another order than the jobs on the disk.
+func takeJob([]int) [][]string {
+	const take = "local job = 'task:' .. redis.call('LPOP', KEYS[1]) redis.call('HINCRBY', job, 'taken', 1) return redis.call('HGET', job, 'data')"
+	return [][]string{{"EVAL", take, "1", "ids"}}
+}
 
 func evaluate(users []int) [][]string {
 	return [][]string{{"EVAL", script, "1", "done", strconv.Itoa(users[0])}}
