@@ -58,6 +58,9 @@ type Pass struct {
 // NewGate returns a gate whose window grows up to mostBytes.
 func NewGate(mostBytes int) *Gate { return &Gate{window: NewWindow(mostBytes)} }
 
+// WindowBytes returns how many bytes a lane may have in flight.
+func (g *Gate) WindowBytes() int { return g.window.Bytes() }
+
 // Enter waits until a message may leave. It returns nil if ctx ends or the deadline passes first.
 // Otherwise the caller must end the pass, by Arrive or Cancel. since is when the message was first
 // tried, so that another try keeps its place.
