@@ -5,7 +5,8 @@ package executor
 // The engine tells whether the keys that a command names are cached. For most commands that decides.
 // But nobody knows beforehand which nodes of a large collection, or which keys of a script, will be
 // read. Such a command is rehearsed until its class, or its first key, has gone without a miss for a
-// while. If the proposer then has to wait after all, the whole class is rehearsed again.
+// while. If the proposer then meets a miss after all, it takes the command back, and the whole class
+// is rehearsed again.
 
 import (
 	"hash/crc32"
@@ -18,7 +19,7 @@ import (
 )
 
 const (
-	// Rehearsals end after warmStreak of them in a row, and warmTime, without a miss.
+	// Rehearsals end after warmStreak of them in a row without a miss, but not within warmTime of one.
 	warmStreak = 8
 	warmTime   = time.Second
 	// After a wait of the proposer, a class is rehearsed for warmTime and penaltyFactor times as long
@@ -158,7 +159,7 @@ func (k *keyHistory) noteKey(hash uint64, missed bool, now time.Duration) {
 	k.note(missed, now)
 }
 
-// noteWait learns from a call for which the proposer has waited.
+// noteWait learns from a call that has met a miss in the proposer.
 func (h *missHistory) noteWait(call *command.Call, waited time.Duration) {
 	parts := appendParts(nil, []command.Call{*call})
 	end := time.Since(h.began) + min(warmTime+penaltyFactor*waited, maxPenalty)

@@ -67,24 +67,47 @@ func (r *rehearsals) needed() bool {
 	return disk != nil && disk.Cold()
 }
 
-// rehearseWrites reads what batches will need in the proposer. It leaves out the commands that will
+// rehearseWrites reads what runs will need in the proposer. It leaves out the commands that will
 // probably find everything cached.
-func (l local) rehearseWrites(ctx context.Context, deadline time.Time, batches ...[]command.Call) {
+func (l local) rehearseWrites(ctx context.Context, deadline time.Time, runs []run) {
 	if !l.rehearsals.needed() {
 		return
 	}
-	var parts []command.Call
-	for _, calls := range batches {
-		parts = appendParts(parts, calls)
-	}
-	history, doubtful := &l.rehearsals.misses, parts[:0]
+	history := &l.rehearsals.misses
+	var parts, doubtful []command.Call
 	var footprints []footprint
-	for i := range parts {
-		if f := footprintOf(l.rehearsals.disk(), &parts[i]); history.mayMiss(f) {
-			doubtful, footprints = append(doubtful, parts[i]), append(footprints, f)
+	for k := range runs {
+		r := &runs[k]
+		for i := range r.calls {
+			parts = appendParts(parts[:0], r.calls[i:i+1])
+			for j := range parts {
+				switch f := footprintOf(l.rehearsals.disk(), &parts[j]); {
+				case history.mayMiss(f):
+					doubtful, footprints = append(doubtful, parts[j]), append(footprints, f)
+				case f.indirect:
+					r.presumeWarm(i)
+				}
+			}
 		}
 	}
 	l.rehearse(ctx, deadline, doubtful, func(i int, missed bool) { history.noteRehearsal(footprints[i], missed) })
+}
+
+func (r *run) presumeWarm(i int) {
+	if r.presumedWarm == nil {
+		r.presumedWarm = make([]bool, len(r.calls))
+	}
+	r.presumedWarm[i] = true
+}
+
+// learnMisses follows the attempt of command i, and reports whether a miss has had it taken back.
+func (r *run) learnMisses(tx Tx, i int) (foundCold bool) {
+	env := txenv.Find[command.Tx](tx)
+	if env == nil || env.Waited == 0 && !env.FoundCold {
+		return false
+	}
+	r.rehearsals.misses.noteWait(&r.calls[i], env.Waited)
+	return env.FoundCold
 }
 
 // readAhead comes before read i of a pipeline. It lets the disk read for the following ones too.

@@ -24,13 +24,6 @@ func withColdData(t *testing.T, name string, fill []command.Call, test func(t *t
 	})
 }
 
-// oneByOne sends each call after the reply to the last.
-func (n *node) oneByOne(calls []command.Call) {
-	for _, call := range calls {
-		n.must(call)
-	}
-}
-
 func TestShortReadsFetchLittleMoreThanTheyUse(t *testing.T) {
 	stream := slices.Concat(many(200, "XADD s 1-# f $"), many(1, "XGROUP CREATE s g 0"))
 	for request, fill := range map[string][]command.Call{
@@ -118,13 +111,25 @@ func TestWarmWritesRunOnceBesideColdWrites(t *testing.T) {
 	}
 }
 
-func TestWritesThatTurnColdDelayOthersOnlyOnce(t *testing.T) {
-	const script = "EVAL return(redis.call('INCR',ARGV[1])) 0 "
-	withColdData(t, "script", many(100, "SET k# 1"), func(t *testing.T, n *node) {
-		n.oneByOne(many(100, script+"warm"))
-		n.oneByOne(many(100, script+"k#"))
-		if stalls, _ := n.store.waits(); len(stalls) > 1 {
-			t.Errorf("the proposer has waited %d times", len(stalls))
-		}
-	})
+func TestWritesThatTurnColdRunOnceAndDelayNobody(t *testing.T) {
+	const script = "redis.call('INCR', 'runs') for i = 0, 99 do redis.pcall('INCR', ARGV[1] .. i) end"
+	fill := slices.Concat(many(100, "SET k# 1"), many(100, "HSET h f# $"))
+	for name, c := range map[string]struct{ warm, cold []command.Call }{
+		"script":      {[]command.Call{callOf("EVAL", script, "0", "warm")}, []command.Call{callOf("EVAL", script, "0", "k")}},
+		"transaction": {many(1, "HSET h f0 $"), multi(append(many(1, "INCR runs"), many(100, "HSET h f# x$")...))},
+		"pipeline":    {many(1, "HSET h f0 $"), append(many(1, "INCR runs"), many(100, "HSET h f# x$")...)},
+	} {
+		withColdData(t, name, fill, func(t *testing.T, n *node) {
+			for range 20 {
+				n.must(c.warm...)
+				time.Sleep(time.Second)
+			}
+			n.must(callOf("DEL", "runs"))
+			n.must(c.cold...)
+			runs, _ := n.store.Get([]byte("runs"))
+			if stalls, _ := n.store.waits(); len(stalls) > 0 || string(runs) != "1" {
+				t.Errorf("the proposer has waited %d times, and the write has had %q effects", len(stalls), runs)
+			}
+		})
+	}
 }
