@@ -162,10 +162,10 @@ func (c *PageCache) Has(s *Segment, offset, size uint32) bool {
 	return !ok || prober.Cached(int64(offset), int64(min(size, fetchBytes)))
 }
 
-// SurelyHas is Has, but returns false if it cannot tell.
+// SurelyHas is Has, but returns false if it cannot tell without a read from the disk.
 func (c *PageCache) SurelyHas(s *Segment, offset, size uint32) bool {
 	_, probes := s.File.(vfs.CacheProber)
-	tells := probes || s.Mapped() != nil && !s.mapping.slow.frequent()
+	tells := probes || s.Mapped() != nil && !s.mapping.slow.frequent() && !vfs.AskingReads()
 	return tells && c.Has(s, offset, size)
 }
 

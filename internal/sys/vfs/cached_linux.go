@@ -22,6 +22,9 @@ var mincoreMayKill = sync.OnceValue(func() bool {
 	return mode == unix.SECCOMP_MODE_FILTER && (!isNotExist(err) || os.Getenv("INVOCATION_ID") != "")
 })
 
+// AskingReads reports whether Cached makes the disk read a page that is missing.
+func AskingReads() bool { return mincoreMayKill() }
+
 // Cached is Resident for the map of f that begins at an offset, and is safe under systemd's
 // filters. It may leave out the pages that are not in wanted.
 func Cached(f File, mem []byte, offset int64, wanted uint32) (pages uint32) {
