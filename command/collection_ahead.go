@@ -20,16 +20,17 @@ const (
 	// A longer element than maxIDBytes is probably the job itself.
 	maxIDBytes = 128
 	// maxJobRecords limits the records of one job that are read ahead.
-	maxJobRecords = 8
+	maxJobRecords = 32
 )
 
 // poppedID is the last element that a script has taken from a queue, while the store is cold.
 type poppedID struct {
-	disk   tree.Disk
-	id     []byte
-	queue  []byte // as it is stored
-	sorted bool
-	taking tree.Taking
+	disk    tree.Disk
+	id      []byte
+	queue   []byte // as it is stored
+	sorted  bool
+	taking  tree.Taking
+	earlier *poppedID // the last pop from another queue; may be nil
 
 	followed []string // the records of the job that the script has read
 	// job is the last key with the id that has nodes.
@@ -47,12 +48,22 @@ func (c *collection) notePop(id []byte, count int, backward bool) {
 	if b == nil || len(id) == 0 || len(id) > maxIDBytes || c.Len() == 0 {
 		return
 	}
-	if disk := (*nodes)(c).ColdDisk(); disk != nil && !(*nodes)(c).Rehearsed() {
-		b.popped = &poppedID{
-			disk: disk, id: bytes.Clone(id), queue: keyspace.InDatabase(databaseOf(c.tx), bytes.Clone(c.key)), sorted: c.kind == keyspace.SortedSet,
-			taking: tree.Taking{Position: lengthOf(c, c.kind), Count: count, Backward: backward},
-		}
+	disk := (*nodes)(c).ColdDisk()
+	if disk == nil || (*nodes)(c).Rehearsed() {
+		return
 	}
+	p := &poppedID{
+		disk: disk, id: bytes.Clone(id), queue: keyspace.InDatabase(databaseOf(c.tx), bytes.Clone(c.key)), sorted: c.kind == keyspace.SortedSet,
+		taking: tree.Taking{Count: count, Backward: backward}, earlier: b.popped,
+	}
+	p.taking.Note(disk, p.queue)
+	if p.earlier != nil && bytes.Equal(p.earlier.queue, p.queue) {
+		p.earlier = p.earlier.earlier
+	}
+	if p.earlier != nil {
+		p.earlier.earlier = nil
+	}
+	b.popped = p
 }
 
 // beforeRemoval comes before a script removes members of a sorted set by name. If they begin with the
@@ -71,6 +82,9 @@ func (c *collection) beforeRemoval(names [][]byte) {
 
 // follow is called when the script has read a stored key.
 func (p *poppedID) follow(key, value []byte, kind keyspace.Kind) {
+	if p.earlier != nil {
+		p.earlier.follow(key, value, kind)
+	}
 	number := p.nodes.Number(key)
 	_, name, ofClient := keyspace.SplitDatabase(key)
 	ofJob := number != 0 || ofClient && bytes.Contains(name, p.id)

@@ -8,11 +8,7 @@ func (g *group) readAhead(delivered int) {
 	if !g.last.less(g.stream.last) || (*nodes)(items).ColdDisk() == nil {
 		return
 	}
-	position := g.read - int64(delivered)
-	if g.read == unknownCount {
-		position = g.stream.length - g.stream.entriesBefore(g.last)
-	}
-	items.ReadAhead(tree.Taking{Position: int(position), Count: delivered}, func() int {
+	items.ReadAhead(tree.Taking{Count: delivered}, func() int {
 		return g.stream.rank(g.last.under([]byte(entriesPrefix)))
 	})
 }

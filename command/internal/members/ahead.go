@@ -62,7 +62,7 @@ func (z Sorted) ReadAhead(from, to int) {
 	if from > 0 {
 		next = z.Len() + from
 	}
-	z.Tree.ReadAhead(tree.Taking{Position: z.Len() - (to - from), Count: to - from, Backward: from > 0, Twin: nameOfScored}, func() int {
+	z.Tree.ReadAhead(tree.Taking{Count: to - from, Backward: from > 0, Twin: nameOfScored}, func() int {
 		z.At(from) // the look-ahead needs the present counts on this path
 		return next
 	})

@@ -15,18 +15,24 @@ const (
 	// look-ahead passes each item several times, and gets one level deeper each time.
 	queueStep  = 64
 	queueAhead = 384
+	// The first look-ahead comes after queueStart items, so that a single pop reads nothing in vain.
+	queueStart = 8
 	// AheadBytes limits a look-ahead. With reads of 5 ms, it is enough for 300 MB a second.
 	AheadBytes = 2 << 20
 )
 
 // Taking describes items that a consumer takes from a queue.
 type Taking struct {
-	// Position counts the items that are left, or those that were taken before.
-	Position, Count int
-	Backward        bool
+	Count    int
+	before   int // see Note
+	Backward bool
 	// Twin returns the key of another item that is taken with an item. It may be nil.
 	Twin func(item Item) []byte
 }
+
+// Note adds the items to those that were taken from a queue. Its length would not do: beside
+// producers, that may stay the same.
+func (q *Taking) Note(disk Disk, queue []byte) { q.before = disk.CountTaken(queue, q.Count) }
 
 // Due reports whether it is time for a look-ahead, if the consumer has just read a record of this
 // size. That is also so if it had to wait.
@@ -36,7 +42,8 @@ func (q Taking) Due(disk Disk, recordBytes int) bool {
 		step /= 2
 	}
 	waited := disk.TakeWait()
-	return waited || q.Position/step != (q.Position+q.Count)/step
+	position := q.before + queueStep - queueStart
+	return waited || position/step != (position+q.Count)/step
 }
 
 // ReadAhead lets the disk read the next items, without waiting for them. next returns the rank at
@@ -46,6 +53,7 @@ func (t *Tree) ReadAhead(q Taking, next func() int) {
 	if paged, _ := t.store.(Paged); disk == nil || paged.Rehearsed() {
 		return
 	}
+	q.Note(disk, t.id)
 	due := q.Due(disk, t.largestRead)
 	if !due {
 		return
@@ -157,6 +165,9 @@ func (a *lookAhead) child(n *node, i int, wantLeaf bool) *node {
 		return c.node
 	}
 	below, seen := a.seen[c.number]
+	if below != nil && below.level != n.level-1 { // a damaged tree may have a cycle
+		return nil
+	}
 	if seen {
 		return below
 	}

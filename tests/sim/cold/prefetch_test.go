@@ -65,11 +65,13 @@ func TestQueueOfLargeJobsIsReadAheadOnlyALittle(t *testing.T) {
 func TestColdBacklogOfScriptsIsReadAhead(t *testing.T) {
 	const jobs = 1000
 	for pop, push := range map[string]string{
-		"id = redis.call('RPOPLPUSH', 'q', 'active')":                         "LPUSH q #",
-		"id = redis.call('LPOP', 'q', 1)[1]":                                  "RPUSH q #",
-		"id = redis.call('ZPOPMIN', 'q')[1]":                                  "ZADD q # #",
-		"id = redis.call('ZPOPMAX', 'q')[1]":                                  "ZADD q # #",
-		"id = redis.call('ZRANGE', 'q', 0, 0)[1] redis.call('ZREM', 'q', id)": "ZADD q # #",
+		"id = redis.call('RPOPLPUSH', 'q', 'active')":                                             "LPUSH q #",
+		"id = redis.call('LPOP', 'q', 1)[1]":                                                      "RPUSH q #",
+		"id = redis.call('LMOVE', 'q', 'q', 'LEFT', 'RIGHT')":                                     "RPUSH q #",
+		"id = redis.call('LPOP', 'q') redis.call('RPUSH', 'b', 'x', 'x') redis.call('LPOP', 'b')": "RPUSH q #",
+		"id = redis.call('ZPOPMIN', 'q')[1]":                                                      "ZADD q # #",
+		"id = redis.call('ZPOPMAX', 'q')[1]":                                                      "ZADD q # #",
+		"id = redis.call('ZRANGE', 'q', 0, 0)[1] redis.call('ZREM', 'q', id)":                     "ZADD q # #",
 	} {
 		fill := slices.Concat(many(jobs, "HSET job:#:hash data $$ unused $$$$$$$$"), many(jobs, push))
 		take := callOf("EVAL", "local "+pop+" return #redis.call('HGET', 'job:' .. id .. ':hash', 'data')", "0")
