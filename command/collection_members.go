@@ -167,7 +167,7 @@ var picksLimited = differs("It picks at most 1,048,576 members, unless it return
 
 // pick returns count different ranks below n in ascending order, or all if there are fewer. For a
 // negative count, it returns -count ranks that may repeat.
-func pick(count int64, n int) []int {
+func pick(tx Tx, count int64, n int) []int {
 	if n == 0 {
 		return nil
 	}
@@ -177,13 +177,13 @@ func pick(count int64, n int) []int {
 	if count < 0 {
 		picks := make([]int, -count)
 		for i := range picks {
-			picks[i] = rand.IntN(n)
+			picks[i] = randomRank(tx, n)
 		}
 		return picks
 	}
 	chosen := map[int]bool{} // Floyd's algorithm
 	for last := n - upTo(count, n); last < n; last++ {
-		rank := rand.IntN(last + 1)
+		rank := randomRank(tx, last+1)
 		if chosen[rank] {
 			rank = last
 		}
@@ -202,6 +202,15 @@ func parsePicks(args [][]byte, word string) (count int64, with bool) {
 		panic(Err("ERR value is out of range"))
 	}
 	return count, with
+}
+
+// randomRank returns a rank below n. A rehearsal cannot know what the real command will draw, and
+// would fetch another member in each round. So it always gets the same one.
+func randomRank(tx Tx, n int) int {
+	if envOf(tx).Rehearsed {
+		return n - 1
+	}
+	return rand.IntN(n)
 }
 
 // smallScan is up to how many members a scan returns all at once, whatever its COUNT. Redis does

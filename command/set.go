@@ -4,7 +4,6 @@ package command
 
 import (
 	"bytes"
-	"math/rand/v2"
 	"slices"
 
 	"github.com/raftcask/raftcask/command/internal/members"
@@ -65,7 +64,7 @@ func runSPop(tx Tx, args [][]byte) Reply {
 		if !c.exists {
 			return Nil()
 		}
-		rank := rand.IntN(c.Len())
+		rank := randomRank(tx, c.Len())
 		member, _ := hashOf(c).At(rank)
 		c.Delete(rank, rank+1)
 		saveAs(tx, c, eventSet, "spop")
@@ -83,7 +82,7 @@ func popMembers(tx Tx, c *collection, count int64) (taken Reply) {
 		c.Delete(0, c.Len())
 	} else {
 		l := newListing(tx)
-		for _, rank := range slices.Backward(pick(count, c.Len())) {
+		for _, rank := range slices.Backward(pick(tx, count, c.Len())) {
 			member, _ := hashOf(c).At(rank)
 			l.add(member)
 			c.Delete(rank, rank+1)
@@ -112,7 +111,7 @@ func runSMembers(tx Tx, args [][]byte) Reply {
 func runSRandMember(tx Tx, args [][]byte) Reply {
 	switch len(args) {
 	case 2:
-		return randomName(openSet(tx, args[1]))
+		return randomName(tx, openSet(tx, args[1]))
 	case 3:
 		count := negatable(args[2])
 		return randomFields(tx, openSet(tx, args[1]), count, false)

@@ -35,6 +35,7 @@ func TestShortReadsFetchLittleMoreThanTheyUse(t *testing.T) {
 		"HSCAN h 0 COUNT 5":                        many(600, "HSET h f# $"),
 		"SSCAN s 0 COUNT 5":                        many(600, "SADD s #$"),
 		"ZSCAN z 0 COUNT 5":                        many(600, "ZADD z # #$"),
+		"SPOP s":                                   many(600, "SADD s #$"),
 		"SINTERCARD 1 s LIMIT 5":                   many(200, "SADD s #$"),
 		"ZRANGEBYSCORE z 0 999 LIMIT 0 5":          many(200, "ZADD z # #$"),
 		"LPOS l 4$":                                many(200, "RPUSH l #$"),
