@@ -32,7 +32,7 @@ func TestSlowReadsAreNoticedIfTheSystemCallsThemCached(t *testing.T) {
 				delay.Store(int64(time.Millisecond))
 			}
 			before := db.Stats().DiskWaits.Count
-			for range 1000 {
+			for range 4000 {
 				wantValue(t, db, "large", large)
 			}
 			time.Sleep(2 * time.Second) // a cold store has other reasons for system calls

@@ -12,7 +12,7 @@ import (
 
 const (
 	// One in sampledReads reads is timed.
-	sampledReads = 32
+	sampledReads = 128
 	// A read from memory takes less than slowRead, and slowByte for each byte.
 	slowRead = 80 * time.Microsecond
 	slowByte = 4 * time.Nanosecond
