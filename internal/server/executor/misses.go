@@ -132,6 +132,9 @@ func (h *missHistory) mayMiss(f footprint) bool {
 
 // noteRehearsal learns from a rehearsed command.
 func (h *missHistory) noteRehearsal(f footprint, missed bool) {
+	if f.uncached && !f.script { // it is rehearsed in any case
+		return
+	}
 	now := time.Since(h.began)
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -23,6 +23,8 @@ const (
 	// rehearsalMemory is for the results of all rehearsals. In the node's budget, they would count
 	// as refusals, and could cause real ones.
 	rehearsalMemory = 16 << 20
+	// After coldRunKeys uncached keys, the rest of a run counts as cold. Each costs a system call.
+	coldRunKeys = 4
 	// readsAhead is how many reads of a pipeline wait for the disk together.
 	readsAhead = 128
 	// An MGET of wideKeys keeps the disk busy by itself.
@@ -77,11 +79,18 @@ func (l local) rehearseWrites(ctx context.Context, deadline time.Time, runs []ru
 	var parts, doubtful []command.Call
 	var footprints []footprint
 	for k := range runs {
-		r := &runs[k]
+		r, uncached := &runs[k], 0
 		for i := range r.calls {
 			parts = appendParts(parts[:0], r.calls[i:i+1])
 			for j := range parts {
-				switch f := footprintOf(l.rehearsals.disk(), &parts[j]); {
+				f := footprint{uncached: true}
+				if uncached < coldRunKeys || parts[j].Spec.Script {
+					f = footprintOf(l.rehearsals.disk(), &parts[j])
+				}
+				if f.uncached && !f.script {
+					uncached++
+				}
+				switch {
 				case history.mayMiss(f):
 					doubtful, footprints = append(doubtful, parts[j]), append(footprints, f)
 				case f.indirect:
