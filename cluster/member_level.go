@@ -43,6 +43,7 @@ type levels struct {
 	outlook atomic.Pointer[levelOutlook] // what this node found when it last tried to raise the level
 	need    atomic.Pointer[wayback.Need] // for the next try
 	reached atomic.Int32                 // a level that the cluster is known to have
+	adding  atomic.Bool                  // membership.welcome adds a node, perhaps since an earlier term
 }
 
 // Level returns the feature level in this node's data. If the record is damaged, it returns the
@@ -105,13 +106,18 @@ func (l *levels) noteLastTerm() {
 // now returns the time of the cluster's clock in ms, or 0 if this node does not know it.
 func (l *levels) now() int64 { return time.Duration(l.group.clock.Read().Cluster).Milliseconds() }
 
-// promise answers the leader's request to promise a level.
+// promise answers the leader's request to promise a level. A former leader refuses while it still
+// adds a node at the old level, because it may lead again when that node answers.
 func (l *levels) promise(level int, a *answerHead) error {
 	if level > l.supported() {
 		a.refuse("it supports only level %d", l.supported())
 		return nil
 	}
-	return l.group.identity.Promise(level)
+	err := l.group.identity.Promise(level)
+	if l.adding.Load() { // after the write, so that a later welcome reads the promise
+		a.refuse("it is still adding a node")
+	}
+	return err
 }
 
 // levelOutlook is why a leader has not raised the level.

@@ -123,6 +123,8 @@ func (m *membership) welcome(ctx context.Context, s *raftInstance, servers []raf
 			return m.refuseName(ctx, node, string(other.ID), waits)
 		}
 	}
+	m.levels.adding.Store(true)
+	defer m.levels.adding.Store(false)
 	if reason := m.levels.refusal(a.MaxLevel); reason != "" {
 		return m.refuse(ctx, node, reason)
 	}
