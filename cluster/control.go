@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/cluster/internal/watermark"
 )
 
 // Control messages carry all that nodes ask each other beside Raft and forwarded commands. They are
@@ -34,7 +34,7 @@ type request[A any] interface {
 type envelope struct {
 	Op    string         `json:"op"`
 	From  string         `json:"from"`            // node id; empty if a node asks itself
-	Marks *datadir.Marks `json:"marks,omitempty"` // if carriesMarks(Op), from feature level 3 on
+	Marks *watermark.Set `json:"marks,omitempty"` // if carriesMarks(Op), from feature level 3 on
 }
 
 func carriesMarks(op string) bool { return op == opState || op == opStatus }
@@ -216,7 +216,7 @@ func (n *Node) HandleControl(ctx context.Context, from string, data []byte) ([]b
 	return json.Marshal(x.answer)
 }
 
-func (n *Node) hearMarks(from string, marks *datadir.Marks) {
+func (n *Node) hearMarks(from string, marks *watermark.Set) {
 	n.serving.RLock()
 	defer n.serving.RUnlock()
 	if !n.closed.Load() {

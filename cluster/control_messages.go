@@ -9,6 +9,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/clock"
 	"github.com/raftcask/raftcask/cluster/internal/confirm"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft/disklog"
+	"github.com/raftcask/raftcask/cluster/internal/watermark"
 	"github.com/raftcask/raftcask/fsm"
 	"github.com/raftcask/raftcask/internal/data/wayback"
 )
@@ -70,7 +71,7 @@ type (
 		ReserveUse  bitcask.ReserveUse `json:"reserve_use,omitempty"`
 		Memory      MemoryLimit        `json:"memory,omitzero"`
 		Syncs       disklog.SyncTimes  `json:"syncs,omitzero"`
-		Marks       *datadir.Marks     `json:"marks,omitempty"`
+		Marks       *watermark.Set     `json:"marks,omitempty"`
 		Quarantined bool               `json:"sidelined,omitempty"` // the node takes no part in any majority
 		Backlog     time.Duration      `json:"backlog,omitempty"`   // of a leader; see Group.Backlog
 	}

@@ -98,6 +98,9 @@ func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
 	if chosen == "" {
 		remembered = append(remembered, ids...)
 	}
+	if own := answers[n.ID()]; chosen != "" && own != nil && own.Log != nil {
+		n.showHistory(ctx, chosen, min(own.Log.Applied, best.Applied))
+	}
 	remembered = slices.Compact(slices.Sorted(slices.Values(remembered)))
 	if own := answers[n.ID()]; own != nil && own.Log != nil && n.identity.Get().SetBack != "" { // whoever has named them may not answer next time
 		_ = n.identity.Update(func(id *datadir.Identity) error { id.Witnesses = remembered; return nil }) // the next round tries again
@@ -129,6 +132,12 @@ func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
 	}
 	d.Step, d.pardon.Floor = triage.Decide(c), best.End
 	return d
+}
+
+// showHistory lets another node compare its log with this one's. If it has another history than
+// most voters, it becomes a last copy, and is not chosen again.
+func (n *Node) showHistory(ctx context.Context, id string, index uint64) {
+	_, _ = ask(ctx, n.send, id, compareRequest{Index: index, Point: n.group.logs.Point(index)}) // the next survey tries again
 }
 
 // compareLogs says whether the log of the chosen node contains another one.

@@ -74,11 +74,13 @@ func (s *raftInstance) establish(ctx context.Context) {
 	if s.raft.State() != raft.Leader || s.raft.CurrentTerm() != term {
 		return // another notification is coming
 	}
+	logged := s.group.store.LoggedTime()
 	s.proposer.SetTerm(term)
 	s.readyTerm.Store(term)
 	s.group.counters.Elected.Add(1)
 	s.group.wake.Notify()
 	s.group.log.Info("leading", "detail", "this node is the leader, and serves", "term", term, "took", time.Since(start).Round(time.Millisecond))
+	s.worker.Go(func() { s.stampTerm(ctx, logged) })
 }
 
 // first(ctx, term) proposes the first entry of a new leader, and waits until the entry is applied.

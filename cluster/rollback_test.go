@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
+	"github.com/raftcask/raftcask/cluster/internal/watermark"
 )
 
 // withoutMarks makes the node that holds the level back hear no marks, like a release before them.
@@ -77,8 +78,8 @@ func TestMachineThatWasSetBackToAnEarlierReleaseLosesNoWrite(t *testing.T) {
 		}
 
 		// Its own connections begin without Meet, and the node that remembers may have the shorter log.
-		ahead := datadir.Mark{Term: 900, Index: mark.Index + 10}
-		away.watermarks.hear("n2", &datadir.Marks{ClusterID: away.ClusterID(), Of: map[string]datadir.Mark{restored.ID(): ahead}})
+		ahead := watermark.Entry{Term: 900, Index: mark.Index + 10}
+		away.watermarks.hear("n2", &watermark.Set{ClusterID: away.ClusterID(), Of: map[string]watermark.Entry{restored.ID(): ahead}})
 		ask := func(candidate string, term uint64) bool {
 			req := raft.RequestVoteRequest{RPCHeader: headerOf(candidate), Term: term, LastLogIndex: ahead.Index - 1, LastLogTerm: ahead.Term, LeadershipTransfer: true}
 			var vote raft.RequestVoteResponse

@@ -327,6 +327,9 @@ func (n *Node) Ready() error {
 		return errors.New("the node was elected and is applying older entries")
 	}
 	if _, _, _, ok := n.group.Leader(); !ok {
+		if n.group.divergence.found() != nil {
+			return fmt.Errorf(`%w, and the nodes have two histories: start all voters, or stop all nodes and run "raftcask recover DIR..."`, ErrNoLeader)
+		}
 		return ErrNoLeader
 	}
 	return nil

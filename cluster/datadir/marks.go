@@ -1,20 +1,15 @@
 package datadir
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"hash/crc32"
-	iofs "io/fs"
-	"path/filepath"
 
+	"github.com/raftcask/raftcask/cluster/internal/watermark"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // MarksFile has a Marks as one line of JSON, and then the CRC-32 of that line in hexadecimal.
-const MarksFile = "marks"
+const MarksFile = watermark.File
 
 // Mark names an entry of the log.
 type Mark struct {
@@ -58,34 +53,7 @@ type Pardon struct {
 }
 
 // ReadMarks returns the zero value if there is no file.
-func ReadMarks(fs vfs.FS, dir string) (m Marks, err error) {
-	name := filepath.Join(dir, MarksFile)
-	data, err := vfs.ReadFile(fs, name)
-	if errors.Is(err, iofs.ErrNotExist) {
-		return m, nil
-	}
-	if err != nil {
-		return m, err
-	}
-	line, _, _ := bytes.Cut(data, []byte("\n"))
-	if !bytes.Equal(data, withChecksum(line)) {
-		return m, fmt.Errorf("%s does not match its checksum", name)
-	}
-	if err := json.Unmarshal(line, &m); err != nil {
-		return Marks{}, fmt.Errorf("%s: %w", name, err)
-	}
-	return m, nil
-}
+func ReadMarks(fs vfs.FS, dir string) (m Marks, err error) { return watermark.Read[Marks](fs, dir) }
 
 // WriteMarks replaces the file.
-func WriteMarks(fs vfs.FS, dir string, m *Marks) error {
-	line, err := json.Marshal(m)
-	if err != nil {
-		return err
-	}
-	return vfs.WriteFileAtomic(fs, dir, MarksFile, withChecksum(line))
-}
-
-func withChecksum(line []byte) []byte {
-	return fmt.Appendf(nil, "%s\n%08x\n", line, crc32.ChecksumIEEE(line))
-}
+func WriteMarks(fs vfs.FS, dir string, m *Marks) error { return watermark.Write(fs, dir, m) }

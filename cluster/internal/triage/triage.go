@@ -123,7 +123,7 @@ func (c *Case) outage() (step Step, stuck bool) {
 	case c.count(silent) > 0:
 		return c.awaitSilent("newer data than the nodes that answer", opens), true
 	}
-	if unsure := c.names(func(m Member) bool { return m.Writes != Contained }); unsure != "" {
+	if unsure := c.names(mayLoseWrites); unsure != "" {
 		return recovery("too few voters are sound, and they may lack writes of " + unsure), true
 	}
 	if !c.isMajority(func(m Member) bool { return m.Votes || resumes(m) }) {
@@ -214,6 +214,10 @@ func votes(m Member) bool  { return m.Votes }
 func silent(m Member) bool { return !m.Answers && !m.Replaced }
 func good(m Member) bool   { return m.Answers && m.Fault == "" && !m.Healing }
 func spare(m Member) bool  { return good(m) && !m.Voter && !m.Replica }
+
+// mayLoseWrites reports whether a readmission may give up writes of a member. The cluster has gone
+// on without those of a last copy before, and that node keeps them.
+func mayLoseWrites(m Member) bool { return m.Writes != Contained && m.Fault != datadir.LastCopy }
 
 // resumes reports whether a member could vote again under its id.
 func resumes(m Member) bool { return m.Fault == datadir.SetBack && m.Voter && !m.Alone }

@@ -174,7 +174,7 @@ func (w *model) heal(i, leader int, step Step) {
 func (w *model) resume(i int) {
 	may := func(m machine) bool { return m.votes() || m.state == setBack }
 	floor := w.longest(may)
-	if w.manual || !w.isMajority(may) || w.count(func(m machine) bool { return !may(m) || m.writes > floor }) > 0 {
+	if w.manual || !w.isMajority(may) || w.count(func(m machine) bool { return m.state != lastCopy && (!may(m) || m.writes > floor) }) > 0 {
 		w.t.Fatalf("%v: %s votes again, although a write may be lost, or a person should decide", w.begin, name(i))
 	}
 	for k, m := range w.machines {

@@ -1,0 +1,66 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/cluster/internal/watermark"
+	"github.com/raftcask/raftcask/fsm"
+	"github.com/raftcask/raftcask/internal/sys/wait"
+)
+
+// After an unnoticed rollback, a majority goes on with a new history. A node that returns with the
+// old one may have a higher term and a longer log. Its watermarks would quarantine that majority,
+// and its term would depose the leader. So watermarks have times, which tell an abandoned history
+// from one that a node merely lacks (watermark.Entry.Abandons). Nodes ignore the watermarks of an
+// abandoned history, and use no connection for raft between the two histories.
+//
+// The times prove nothing if a release without them is involved, or if the clocks have gone back.
+// The majority is then quarantined until the returning node has answered a survey (heal_survey.go).
+
+// fork says that another node has abandoned this node's history.
+type fork struct {
+	node  string
+	index uint64 // an entry that both have applied
+}
+
+// checkHistory returns an error if the last applied entry of another node proves another history.
+func (g *Group) checkHistory(id string, theirs watermark.Entry) error {
+	if own := g.watermark(); own.Abandons(theirs) || theirs.Abandons(own) {
+		return fmt.Errorf("%s has another history than this node: a data directory was set back", datadir.NameOf(id))
+	}
+	return nil
+}
+
+// resolveFork finds out who must give way. If a majority follows this node, the other one must: it
+// runs from a copy that knows too few voters. A node without a leader asks the voters
+// (resolveDivergence).
+func (n *Node) resolveFork(ctx context.Context) {
+	g, f := n.group, n.watermarks.fork.Swap(nil)
+	if f == nil {
+		return
+	}
+	if _, _, _, led := g.Leader(); !led {
+		g.divergence.note(&fsm.DivergedError{Index: f.index, Term: g.logs.Point(f.index).Term})
+		return
+	}
+	if g.IsLeader() && g.ConfirmLeader(ctx) == nil {
+		req := outdatedRequest{ClusterID: n.ClusterID(), Reason: "it has gone on without entries that the cluster has committed"}
+		_, _ = ask(ctx, n.send, f.node, req) // its next watermarks lead here again
+	}
+}
+
+// stampTerm logs the time soon after this node has begun to lead, unless a write does so first.
+// Otherwise a history in which clients only read would have no later time than the abandoned one.
+// The argument is the logged time before the first write of this term.
+func (s *raftInstance) stampTerm(ctx context.Context, before int64) {
+	g := s.group
+	if before == 0 || len(s.servers()) == 1 {
+		return
+	}
+	leads := wait.For(ctx, g.cfg.Timing.Heartbeat/5)
+	if leads && g.store.LoggedTime() == before {
+		g.Propose(ctx, 1, 0, func(*Tx, int) {}) // if it fails, the next write logs the time
+	}
+}
