@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -44,7 +43,7 @@ func OpenPatient(cfg Config, cause error) (*Patient, error) {
 		p.marks = marks
 	}
 	if err = n.CanHeal(p.fault); err == nil {
-		err = n.gossip.Start(n.gossipOptions(), n.describeSelf(), slices.Concat(n.cfg.Join, n.addrs.Seeds))
+		err = n.startGossip(false)
 	}
 	if err != nil {
 		n.cancel()

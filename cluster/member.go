@@ -93,6 +93,7 @@ func (n *Node) Places() []Place {
 		if id != n.ID() {
 			var m gossip.Member
 			m, p.Alive = n.addrs.Look(id)
+			p.Alive = p.Alive && !m.Loading
 			p.RespAddr, p.PeerAddr = m.RespAddr, m.PeerAddr
 		}
 		if p.RespAddr != "" {

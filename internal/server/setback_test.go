@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
@@ -417,4 +418,38 @@ func TestRollbackLosesNoWriteIfAnOutageInterruptsTheElection(t *testing.T) {
 		r.awaitWhole()
 		r.mustHave("order", "paid")
 	})
+}
+
+func TestNodeThatStillLoadsItsKeysLosesNoWrite(t *testing.T) {
+	t.Parallel()
+	for name, subnet := range map[string]byte{"same addresses": 0, "new addresses": 2} {
+		t.Run(name, func(t *testing.T) {
+			withRack(t, 3, nil, func(r *rack) {
+				roles := r.roles()
+				whole, restored, away := roles[0], roles[1], roles[2]
+				r.kill(away)
+				snapshot := restored.disk.KillClone()
+				r.set("order", "paid")
+				r.work()
+				r.kill(whole, restored)
+				restored.disk = snapshot
+				for i, m := range r.machines {
+					m.ip = netip.AddrFrom4([4]byte{10, 0, subnet, byte(i + 1)})
+				}
+				whole.startSlowly(20 * time.Second)
+				time.Sleep(time.Second)
+				r.start(restored, away)
+				r.mustNotLead(restored, away)
+				offered := func() bool {
+					return slices.ContainsFunc(away.node().Places(), func(p cluster.Place) bool { return p.Alive && datadir.NameOf(p.RaftID) == whole.name })
+				}
+				if offered() {
+					r.t.Error("clients are sent to a node that answers nothing")
+				}
+				r.awaitWhole()
+				r.mustHave("order", "paid")
+				r.await("clients are sent to the node", offered)
+			})
+		})
+	}
 }
