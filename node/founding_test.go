@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -94,4 +97,27 @@ func TestStartEndsWithItsContextWhileItLoadsTheKeys(t *testing.T) {
 		t.Fatalf("Start has returned %v", err)
 	}
 	wantCount(t, start(t, cfg), 2)
+}
+
+func TestSeedsAreWarnedOfASecondCluster(t *testing.T) {
+	t.Parallel()
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	must(t, err)
+	t.Cleanup(func() { _ = log.Close() })
+	all := copies(t)
+	for i := range all {
+		all[i].Join = all[0].Join[:2]
+	}
+	all[0].Logger = slog.New(slog.NewTextHandler(log, nil))
+	seed := startAll(t, all)[0]
+	rig.Eventually(t, func() error {
+		status, err := seed.Client().Do(t.Context(), "RAFTCASK", "STATUS")
+		if !strings.Contains(strings.ReplaceAll(fmt.Sprint(status), `\`, ""), `"founds":true`) {
+			return errors.Join(errors.New("the doctor is not told"), err)
+		}
+		if text, err := os.ReadFile(log.Name()); !strings.Contains(string(text), "set JoinOnly") {
+			return errors.Join(errors.New("the log has no warning"), err)
+		}
+		return nil
+	})
 }

@@ -178,3 +178,15 @@ func (s *Server) initCluster(ctx context.Context) {
 		s.lacks.Store(&result.Message)
 	}
 }
+
+// warnOfSecondCluster logs, once, that the cluster has members which Join does not list. A founding
+// waits only for the listed ones, so it could leave the data of the others behind.
+func (s *Server) warnOfSecondCluster(ctx context.Context) {
+	for wait.Tick(ctx, time.Second) {
+		if len(s.node.Load().Places()) > len(s.cfg.Join) {
+			s.log.Warn("the cluster has more members than Join lists: set JoinOnly from now on; " +
+				"otherwise, if the nodes of Join lose their data, they may found a second cluster")
+			return
+		}
+	}
+}

@@ -168,7 +168,7 @@ func (e *exam) settings() string {
 		}
 		if n.Vitals.Founds && !n.Vitals.Dev && e.Voters > 1 {
 			e.add(Note, n.ID, "could found a second cluster after a start with an empty directory",
-				"From now on, start with --join and without --bootstrap-expect.")
+				"From now on, start with --join and without --bootstrap-expect. In an embedded node, set JoinOnly.")
 		}
 	}
 	return "no difference in those that must be the same"
