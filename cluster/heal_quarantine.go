@@ -11,12 +11,14 @@ import (
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/triage"
 	"github.com/raftcask/raftcask/cluster/votes"
+	"github.com/raftcask/raftcask/internal/data/restored"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // A node that was set back (heal_watermarks.go) is quarantined: its raft stops, and it only answers
 // questions. Usually the others have a healthy majority, and it comes back under a new id
-// (heal.go).
+// (heal.go). A directory that an operator has marked as restored begins in quarantine, so its safety
+// depends on no watermark and no timing.
 //
 // If too few voters are left for that, the cluster waits. There is one way out without a person,
 // readmission (datadir.Pardon), by which a cluster comes back from snapshots of all its volumes.
@@ -61,6 +63,12 @@ func (q *quarantine) load() {
 // why returns the cause of the quarantine, or nil if this node takes part.
 func (q *quarantine) why() *quarantineCause { return q.cause.Load() }
 
+// declared reports whether this node is quarantined because an operator has marked it as restored.
+func (q *quarantine) declared() bool {
+	side := q.cause.Load()
+	return side != nil && side.detail == restored.Evidence
+}
+
 // takesPart returns an error if this node is quarantined.
 func (q *quarantine) takesPart() error {
 	if side := q.cause.Load(); side != nil {
@@ -74,7 +82,10 @@ func (q *quarantine) takesPart() error {
 //
 // The witnesses are saved with the verdict, because the directory may not know them as members.
 func (q *quarantine) noteRollback(term uint64, evidence string, witnesses []string) {
-	if q.cause.Load() != nil { // first: a readmission is saved before this is cleared
+	if side := q.cause.Load(); side != nil { // first: a readmission is saved before this is cleared
+		if q.declared() && side.witnesses == nil {
+			q.cause.CompareAndSwap(side, &quarantineCause{side.fault, side.detail, side.since, witnesses})
+		}
 		return
 	}
 	if pardon := q.identity.Get().Pardon; pardon != nil && term < pardon.Term {

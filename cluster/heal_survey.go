@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -71,6 +72,11 @@ func (g *Group) reportLog() *logReport {
 
 // survey asks all nodes that this one knows about their logs, and decides.
 func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
+	declared := n.group != nil && n.group.quarantine.declared()
+	if declared { // first, so that others has the nodes at all seeds that answer
+		c.SilentSeeds = n.gossip.Silent(n.cfg.Join)
+		c.Listens = len(n.others()) == 0 && time.Since(n.opened) < listenTime
+	}
 	answers, ids := map[string]*logAnswer{}, n.others()
 	if n.group != nil {
 		ids = append(ids, n.ID())
@@ -98,8 +104,11 @@ func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
 	if chosen == "" {
 		remembered = append(remembered, ids...)
 	}
-	if own := answers[n.ID()]; chosen != "" && own != nil && own.Log != nil {
+	if own := answers[n.ID()]; !declared && chosen != "" && own != nil && own.Log != nil {
 		n.showHistory(ctx, chosen, min(own.Log.Applied, best.Applied))
+	}
+	if declared {
+		remembered = append(remembered, n.runningMembers()...)
 	}
 	remembered = slices.Compact(slices.Sorted(slices.Values(remembered)))
 	if own := answers[n.ID()]; own != nil && own.Log != nil && n.identity.Get().SetBack != "" { // whoever has named them may not answer next time
@@ -132,6 +141,17 @@ func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
 	}
 	d.Step, d.pardon.Floor = triage.Decide(c), best.End
 	return d
+}
+
+// runningMembers returns the nodes of this cluster that gossip shows. They may have joined after all
+// snapshots that answer, and still load their keys.
+func (n *Node) runningMembers() (ids []string) {
+	for _, m := range n.addrs.Alive() {
+		if m.ClusterID == n.ClusterID() && !m.Removed {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
 }
 
 // showHistory lets another node compare its log with this one's. If it has another history than

@@ -26,6 +26,11 @@ type Case struct {
 	// nil if the cluster cannot be asked.
 	Members []Member
 	Leader  string // the id of the leader, if it has just confirmed that it leads
+
+	// A directory that was marked as restored may be older than some members. So it also waits for
+	// the addresses in --join. If it knows nobody, it listens briefly for members that look for it.
+	SilentSeeds []string
+	Listens     bool
 }
 
 // Member is what is known about one member.
@@ -133,9 +138,22 @@ func (c *Case) outage() (step Step, stuck bool) {
 		return recovery("too few voters are sound, and --manual-repair is set on " + manual), true
 	}
 	if resumes(c.Node) {
-		return Step{Action: Resume}, true
+		return c.readmission(), true
 	}
 	return Step{Reason: "a leader"}, true
+}
+
+// readmission returns the step for a node that may vote again, as far as the known members go.
+func (c *Case) readmission() Step {
+	if c.Listens {
+		return Step{Reason: "members that it may not know"}
+	}
+	if len(c.SilentSeeds) == 0 {
+		return Step{Action: Resume}
+	}
+	seeds := strings.Join(c.SilentSeeds, " and ")
+	return Step{Reason: seeds + " of --join, which may have newer data than the nodes that answer", Command: recovering,
+		Advice: "Start " + seeds + ", or take out of --join what is no member. If you cannot: " + recovery("").Advice}
 }
 
 // healing returns the step for a node that asks a leader. The leader must be a good copy, and the
