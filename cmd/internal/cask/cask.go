@@ -3,8 +3,8 @@
 // cluster from what is left of an old one.
 //
 // The commands that read a store also accept the data directory of a node, and look for the store
-// in it (function find). Only recover changes the data that it is given. backup adds a file with
-// the time of the backup to a node's directory.
+// in it (function find). Only recover changes the data that it is given. mark-restored changes a
+// node's identity, and backup adds a file with the time of the backup to a node's directory.
 package cask
 
 import (
@@ -31,10 +31,11 @@ func New() *cobra.Command {
 		Short: "Look at the files of a store, back them up, and rescue data from damaged ones",
 		Long: `Look at the files of a store, back them up, and rescue data from damaged ones.
 DIR and SRC are the directory of an embedded store, or the data directory of a node.
-The store may be closed or in use: it is only read, without a lock.`,
+The store may be closed or in use: it is only read, without a lock. Only mark-restored
+changes a directory, and needs its node to be stopped.`,
 	},
 		newVerify(), newDump(), newStats(), newDigest(),
-		newBackup(), newRestore(), newSalvage(),
+		newBackup(), newRestore(), newSalvage(), newMarkRestored(),
 	)
 }
 

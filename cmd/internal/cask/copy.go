@@ -43,12 +43,8 @@ func backUp(cmd *cobra.Command, src string, s *bitcask.Store, args []string) (cl
 	if node == "" {
 		return c, nil
 	}
-	if ms := s.LoggedTime(); ms > 0 {
-		correction, err := clockCorrection(s)
-		if err != nil {
-			return nil, err
-		}
-		c.LastWrite = time.UnixMilli(ms + correction).UTC().Format(time.RFC3339)
+	if c.LastWrite, err = lastWrite(s); err != nil {
+		return nil, err
 	}
 	if c.NodeStopped = isStopped(src); c.NodeStopped {
 		fmt.Fprintf(stderr, "warning: the node in %s is not running, so the backup lacks all that its cluster has written since the node stopped; the last write in the backup: %s\n",
@@ -58,6 +54,16 @@ func backUp(cmd *cobra.Command, src string, s *bitcask.Store, args []string) (cl
 		cli.Say(stderr, "the backup is complete, but the node's metrics won't show its age: %v", err)
 	}
 	return c, nil
+}
+
+// lastWrite returns the time of day of the last entry in a node's store, or "" if it has none.
+func lastWrite(s *bitcask.Store) (string, error) {
+	ms := s.LoggedTime()
+	if ms <= 0 {
+		return "", nil
+	}
+	correction, err := clockCorrection(s)
+	return time.UnixMilli(ms + correction).UTC().Format(time.RFC3339), err
 }
 
 func newRestore() *cobra.Command {

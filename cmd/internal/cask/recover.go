@@ -32,6 +32,10 @@ survived, on this machine (copies will do); their processes must be stopped. The
 directory with the newest log becomes the new cluster. Every byte of it is checked
 first. Without --yes the command only says what it would do, and what may be lost.
 
+After an unnoticed rollback, the directories may have two histories. The command then
+shows what each would lose, changes nothing, and exits with 1. Choose one by naming only
+its directories.
+
 Writes that only the lost nodes had are lost, acknowledged ones too if a majority of the
 nodes is gone. The new cluster has an id of its own, and refuses all other directories of
 the old one. Start the other nodes with empty directories; they may keep their names. Never
@@ -59,6 +63,9 @@ together, which would keep running beside this one.`,
 				return cli.Usagef("recover: --id works only with --backup: a directory that survived already has an id")
 			}
 			r, err := planRecovery(cmd.Context(), dirs)
+			if fork, ok := errors.AsType[*forkError](err); ok {
+				return errors.Join(err, output.Print(cmd.OutOrStdout(), fork))
+			}
 			if err != nil {
 				return err
 			}
@@ -95,7 +102,7 @@ type recoveryResult struct {
 // planRecovery examines all directories and chooses the one with the newest log.
 func planRecovery(ctx context.Context, dirs []string) (*recoveryResult, error) {
 	r := &recoveryResult{Others: []*datadir.Recovery{}, Lost: []string{}}
-	here, idle := make(map[string]string), make(map[string]bool)
+	here := make(map[string]string)
 	for _, dir := range dirs {
 		found, err := directories(ctx).Inspect(dir)
 		if errors.Is(err, bitcask.ErrCorrupt) {
@@ -107,7 +114,7 @@ func planRecovery(ctx context.Context, dirs []string) (*recoveryResult, error) {
 		if twin, twice := here[found.RaftID]; twice {
 			return nil, cli.Usagef("recover: %s and %s are both of node %s", twin, dir, found.NodeID)
 		}
-		here[found.RaftID], idle[found.RaftID] = dir, found.Removed || found.Sidelined
+		here[found.RaftID] = dir
 		switch {
 		case r.Chosen == nil:
 			r.Chosen = found
@@ -119,20 +126,30 @@ func planRecovery(ctx context.Context, dirs []string) (*recoveryResult, error) {
 			r.Others = append(r.Others, found)
 		}
 	}
-	survivors := 0
-	for _, v := range r.Chosen.VoterIDs {
-		if _, ok := here[v]; idle[v] {
-			continue // it would not vote
-		} else if ok {
-			survivors++
-		} else {
-			r.Lost = append(r.Lost, datadir.NameOf(v))
-		}
+	all := append([]*datadir.Recovery{r.Chosen}, r.Others...)
+	if err := refuseFork(ctx, all); err != nil {
+		return nil, err
 	}
+	survivors, lost := countVoters(all)
+	r.Lost = append(r.Lost, lost...)
 	if voters := len(r.Chosen.Voters); survivors > voters/2 && !r.Chosen.Interrupted {
 		return nil, fmt.Errorf("recover: %d of the %d voters are here, which is a majority: start them, and nothing is lost; a recovery would lose data for nothing", survivors, voters)
 	}
 	return r, refuseDamage(ctx, r.Chosen.Dir)
+}
+
+// countVoters looks for the voters of the first directory among all. It returns how many of them
+// would vote, and the names of those that are missing.
+func countVoters(dirs []*datadir.Recovery) (survivors int, lost []string) {
+	for _, id := range dirs[0].VoterIDs {
+		switch i := slices.IndexFunc(dirs, func(r *datadir.Recovery) bool { return r.RaftID == id }); {
+		case i < 0:
+			lost = append(lost, datadir.NameOf(id))
+		case !dirs[i].Removed && !dirs[i].Sidelined:
+			survivors++
+		}
+	}
+	return survivors, lost
 }
 
 // differentClusters refuses two directories of different clusters. Often both were of one cluster,

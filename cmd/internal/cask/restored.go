@@ -1,0 +1,78 @@
+package cask
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/data/restored"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
+)
+
+func newMarkRestored() *cobra.Command {
+	return newCommand("mark-restored DIR", "Declare that a node's directory comes from a volume snapshot or a copy",
+		`Declare that the data directory of a stopped node comes from a volume snapshot or a
+copy. Run it for each restored directory, before its node starts. The nodes may then
+start in any order.
+
+A marked node neither votes nor serves with its old data. If the other nodes have a
+leader, it copies their data. Otherwise it waits until all members answer, and the
+cluster goes on with the newest data among them.
+
+The command changes only identity.json, keeps its owner, and can be repeated.`,
+		func(cmd *cobra.Command, _ *options, args []string) (cli.Result, bool, error) {
+			r, err := markRestored(cli.ComputerOf(cmd.Context()), args[0])
+			return r, true, err
+		})
+}
+
+// marked is the result of mark-restored.
+type marked struct {
+	Dir       string `json:"dir"`
+	NodeID    string `json:"node_id"`
+	ClusterID string `json:"cluster_id"`
+}
+
+func markRestored(on *cli.Computer, dir string) (r marked, err error) {
+	_, err = vfs.ReadFile(on.Disk(), filepath.Join(dir, datadir.IdentityFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return r, fmt.Errorf("%s is not the data directory of a node: it has no %s; name the directory of --data, with its volume mounted", dir, datadir.IdentityFile)
+	}
+	if err != nil {
+		return r, err
+	}
+	disk := asOwner(on, dir)
+	lock, err := datadir.LockOn(disk, dir)
+	if err != nil {
+		return r, fmt.Errorf("only the directory of a stopped node can be marked: %w", err)
+	}
+	defer func() { err = errors.Join(err, lock.Close()) }()
+	identity, err := datadir.OpenIdentity(disk, dir, "")
+	if err != nil {
+		return r, err
+	}
+	err = identity.Update(func(id *datadir.Identity) error {
+		if id.ClusterID == "" {
+			return fmt.Errorf("node %s was in no cluster yet, so %s has no data: start the node with --join and an empty directory", id.Name, dir)
+		}
+		r = marked{Dir: dir, NodeID: id.Name, ClusterID: id.ClusterID}
+		if id.SetBack == "" {
+			id.Witnesses = nil // members at the time of an earlier restore, which may have left
+		}
+		id.SetBack = restored.Evidence
+		return id.Refuse(dir)
+	})
+	return r, err
+}
+
+func (m marked) WriteText(w io.Writer) error {
+	_, err := fmt.Fprintf(w, "marked %s (node %s) as restored\n"+
+		"Mark every other restored directory, and start the nodes in any order. \"raftcask cluster status\" says whom they wait for.\n", m.Dir, m.NodeID)
+	return err
+}

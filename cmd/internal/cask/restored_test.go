@@ -1,0 +1,54 @@
+//go:build unix
+
+package cask
+
+import (
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/raftcask/raftcask/cluster/datadir"
+)
+
+func TestMarkRestoredKeepsTheOwnerAndCanBeRepeated(t *testing.T) {
+	dir, _ := clusterOfOne(t)
+	identity, lock, owner := filepath.Join(dir, datadir.IdentityFile), filepath.Join(dir, "LOCK"), os.Geteuid()
+	if owner == 0 {
+		owner = 4711 // the directory stays root's, as a mount point does
+	}
+	must(t, os.Chown(identity, owner, -1))
+	must(t, os.Chmod(identity, 0o660))
+	must(t, os.Remove(lock))
+	for range 2 {
+		run(t, 0, "mark-restored "+dir, "(node n1) as restored")
+	}
+	for _, name := range []string{identity, lock} {
+		info, err := os.Stat(name)
+		must(t, err)
+		if got := int(info.Sys().(*syscall.Stat_t).Uid); got != owner || info.Mode().Perm() != 0o660 {
+			t.Errorf("%s belongs to %d, with %v", name, got, info.Mode())
+		}
+	}
+	found, err := datadir.Inspect(dir)
+	must(t, err)
+	if !found.Sidelined {
+		t.Error("the node would vote")
+	}
+}
+
+func TestMarkRestoredRefusesARunningNodeAndOtherDirectories(t *testing.T) {
+	dir, _ := clusterOfOne(t)
+	lock, err := datadir.Lock(dir)
+	must(t, err)
+	run(t, 1, "mark-restored "+dir, "stopped node")
+	must(t, lock.Close())
+	empty := t.TempDir()
+	for _, other := range []string{empty, filepath.Join(empty, "missing"), filepath.Join(datadir.Group(dir), "cask")} {
+		run(t, 1, "mark-restored "+other, "not the data directory of a node")
+	}
+	if left, _ := os.ReadDir(empty); len(left) > 0 {
+		t.Errorf("a refusal leaves %v", left)
+	}
+	run(t, 2, "mark-restored")
+}
