@@ -145,6 +145,24 @@ func TestLifeOfACluster(t *testing.T) {
 			k.awaitVoters(3)
 		})
 	})
+	step("volumes marked as restored", func() {
+		for i := range 3 {
+			k.kill(i)
+			mark := manifest(t, "mark-restored.yaml").job.Spec.Template.Spec
+			mark.Volumes[0].PersistentVolumeClaim.ClaimName = "data-" + k.podName(i)
+			wantText(t, k.job("mark", mark), "as restored")
+		}
+		k.start(0)
+		k.start(1)
+		eventually(t, func() error {
+			if log := k.docker("logs", k.pods["raftcask-0"].container); !strings.Contains(log, "raftcask-2, which may have newer data") {
+				return fmt.Errorf("the node does not wait for the third one: %s", log)
+			}
+			return nil
+		})
+		k.start(2)
+		k.awaitVoters(3)
+	})
 	step("a lost volume", func() {
 		k.kill(0)
 		k.deleteClaim(0)
