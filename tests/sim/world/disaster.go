@@ -85,7 +85,11 @@ func (w *world) endWithDisaster() {
 	}
 	w.endBackups()
 	w.compareWithHistory()
-	if w.plan.care.disaster == "" || w.hasFailed() {
+	if w.hasFailed() {
+		return
+	}
+	if w.plan.care.disaster == "" {
+		w.endWithRollback()
 		return
 	}
 	w.note("", "PHASE disaster")

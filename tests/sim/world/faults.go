@@ -115,6 +115,8 @@ var faults = []fault{
 var focusedFaults = []fault{
 	randomGroups,
 	{name: "quota refuses all writes", voters: 3, sick: true, strike: exceedQuota},
+	{name: "slow start", silent: true, needsExact: true, strike: slowStart},
+	{name: "declared restore", voters: 3, spreads: true, strike: spoil(restoreDeclared, nil)},
 }
 
 func faultNamed(name string) fault {

@@ -109,6 +109,11 @@ func setBack(m *machine) {
 		return
 	}
 	time.Sleep(upTo(5 * time.Second))
+	m.putBack(copied)
+}
+
+// putBack restarts the node from a copy of its disk.
+func (m *machine) putBack(copied *simdisk.Mem) {
 	m.w.note("", "%s is set back", m.name)
 	m.w.reach(wasSetBack)
 	m.w.samples.began.Add(1)

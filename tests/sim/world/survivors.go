@@ -233,9 +233,9 @@ var errOtherVoters = fmt.Errorf("%w: the voters have changed between the snapsho
 // healingLevel is the feature level from which nodes notice that they were set back.
 const healingLevel = 3
 
-// putVolumesBack restores the cluster from snapshots of its volumes, as docs/healing.md says. They
+// putVolumesBack restores the cluster from snapshots of its volumes, without declaring it. They
 // are of different moments. That of one voter is the newest by some seconds, and its node starts
-// first.
+// first, but may load its keys for longer than the others.
 func (d *disaster) putVolumesBack() error {
 	stopWriters := d.scribble()
 	var snapshots []*simdisk.Mem
@@ -276,7 +276,7 @@ func (d *disaster) putVolumesBack() error {
 	}
 	for _, m := range d.machines {
 		if m == d.founder {
-			m.holds.Add(-1)
+			m.startSlowly(pick(0, upTo(10*time.Second)))
 		} else {
 			time.AfterFunc(time.Second+upTo(2*time.Second), func() { m.holds.Add(-1) })
 		}
