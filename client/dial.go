@@ -14,6 +14,9 @@ import (
 // no other node accepts the login.
 type loginError struct{ errorReply }
 
+// undecidedLogin is the answer of a node that cannot check the login now. Another try may succeed.
+type undecidedLogin struct{ errorReply }
+
 // dial connects to a node with the password that has worked last, and then with the other one.
 func (n *node) dial() (*conn, view, error) {
 	opts, fallback := &n.core.opts, n.core.fallback.Load()
@@ -22,9 +25,14 @@ func (n *node) dial() (*conn, view, error) {
 		first, second = second, first
 	}
 	c, v, err := n.dialWith(first)
-	if _, refused := errors.AsType[loginError](err); refused && second != "" {
+	_, refused := errors.AsType[loginError](err)
+	_, undecided := errors.AsType[undecidedLogin](err)
+	if (refused || undecided) && second != "" {
+		firstErr := err
 		if c, v, err = n.dialWith(second); err == nil {
 			n.core.fallback.Store(!fallback)
+		} else if undecided { // the first password may still be right
+			err = firstErr
 		}
 	}
 	return c, v, err
@@ -105,6 +113,9 @@ func (c *conn) greet(ctx context.Context, password string) (view, error) {
 			return view{}, fmt.Errorf("greet the node: %w", err)
 		}
 		if text, failed := reply.(errorReply); failed {
+			if i == 0 && password != "" && definite[code(string(text))] {
+				return view{}, undecidedLogin{text}
+			}
 			if err := judgeGreeting(greeting[i].name, string(text)); err != nil {
 				return view{}, err
 			}

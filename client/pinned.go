@@ -36,6 +36,8 @@ func Dial(ctx context.Context, opts Options) (*Conn, error) {
 		}
 		if refused, ok := errors.AsType[loginError](err); ok {
 			err = &ServerError{Command: "HELLO", Text: string(refused.errorReply)}
+		} else if undecided, ok := errors.AsType[undecidedLogin](err); ok {
+			err = &ServerError{Command: "HELLO", Text: string(undecided.errorReply)}
 		}
 		if len(opts.Addrs) > 1 {
 			err = n.because(err)

@@ -258,7 +258,7 @@ func TestHeldCommandIsJudgedByTheUsersAfterTheElection(t *testing.T) {
 func TestLoginWaitsUntilANewNodeKnowsTheUsers(t *testing.T) {
 	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
 		f.loseLeader()
-		quick(connect(t, d)).begin("AUTH u secret").gets("(error) WRONGPASS", time.Second)
+		quick(connect(t, d)).begin("AUTH u secret").gets("(error) CLUSTERDOWN", time.Second)
 		right, wrong := connect(t, d).begin("AUTH u secret"), connect(t, d).begin("AUTH u guess")
 		right.waitsFor(5 * time.Second)
 		f.change("ACL SETUSER u on >secret ~* +@all")

@@ -5,7 +5,6 @@ package dispatch
 import (
 	"time"
 
-	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -29,14 +28,4 @@ func (c *Client) outageHoldTime() time.Duration {
 	}
 	longest := max(min(c.OutageWait, c.d.cfg.LeaderWait), wait.Election)
 	return longest - c.budget.Arrival().Sub(since)
-}
-
-// usersOutOfReach returns the reply that replaces a refused login or right, if an outage keeps this
-// node from learning the users. A client takes WRONGPASS for final, although the password may be
-// right. A Quick client gets the refusal itself, because "raftcask cluster init" must name it.
-func (c *Client) usersOutOfReach() *command.Reply {
-	if _, lasts := c.d.outage(); !lasts || c.Quick || c.d.backend.UsersKnown(c.d.ended) {
-		return nil
-	}
-	return new(command.NoLeader())
 }

@@ -83,7 +83,7 @@ func TestLoginOfTheSDKIsNotHeld(t *testing.T) {
 	srv := startWith(t, Config{}, unknowing{newFake()}, func(cfg *dispatch.Config) { cfg.LeaderWait = time.Hour })
 	c := dial(t, srv)
 	c.send(encode("HELLO", "3", "AUTH", "u", "secret") + encode("PING") + encode("INFO", "raft") + encode("CLIENT", "CAPA", "FAREWELL", "INDEPENDENT"))
-	c.expect("-WRONGPASS")
+	c.expect("-CLUSTERDOWN")
 }
 
 // joining is a backend that does not know the users until it has joined its cluster.

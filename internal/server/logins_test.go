@@ -1,0 +1,50 @@
+package server
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
+)
+
+func TestEmptyNodeCallsNoPasswordWrong(t *testing.T) {
+	t.Parallel()
+	withHolding(t, func(h *holding) {
+		h.kill(h.machines...)
+		m := h.machines[0]
+		m.disk = simdisk.NewMem()
+		m.start()
+		time.Sleep(time.Second)
+		options := client.Options{Addrs: []string{m.ip.String()}, Dialer: h.client.DialContext, Username: "app", Password: "secret"}
+		db, err := client.New(options)
+		h.must(err)
+		defer db.Close()
+		if _, err := db.Do(h.t.Context(), "ACL", "WHOAMI"); !errors.Is(err, client.ErrNotApplied) || !strings.Contains(err.Error(), "CLUSTERDOWN") {
+			h.t.Errorf("the SDK got %v", err)
+		}
+		_, err = client.Dial(h.t.Context(), options)
+		if refusal, ok := errors.AsType[*client.ServerError](err); !ok || refusal.Code() != "CLUSTERDOWN" {
+			h.t.Errorf("the connection of a backup got %v", err)
+		}
+		old := m.dial("CLIENT CAPA FAREWELL") // an SDK that would go on without its login
+		old.send("HELLO 3 AUTH app secret").gets("-CLUSTERDOWN")
+		old.gets("-ERR not applied")
+		old.gets("EOF")
+	})
+}
+
+func TestNodeThatCatchesUpCallsNoPasswordWrong(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, nil, func(r *rack) {
+		m := r.roles()[1]
+		app := m.dial("CLIENT CAPA FAREWELL", "ACL SETUSER other")
+		r.lag(m, 4*time.Second)
+		r.leader().dial().send("ACL SETUSER app on >pw").gets("+OK")
+		app.send("AUTH app pw").gets("-CLUSTERDOWN")
+		m.dial("AUTH app pw")
+		app.send("AUTH app wrong").gets("-WRONGPASS")
+	})
+}
