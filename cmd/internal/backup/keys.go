@@ -128,19 +128,30 @@ func (k *keysFlags) bringBack(cmd *cobra.Command, c *cli.Connection, src origin,
 	if _, err := restoreFrom(cmd, src, dir, "", until); err != nil {
 		return fmt.Errorf("nothing was brought back from %s: %w", src.name, err)
 	}
+	to := redismove.Target{Connection: c, Prefix: k.toPrefix, Keep: !k.replace}
+	ahead, err := to.ClockAhead(cmd.Context())
+	if err != nil {
+		return fmt.Errorf("nothing was brought back from %s: %w", src.name, err)
+	}
 	var then atomic.Bool
+	var correctionMillis atomic.Int64 // of the backup: its times lag the time of day by this much
 	options := quiet(cmd.Context())
 	options.Now = func() time.Time {
 		if then.Load() {
 			return time.UnixMilli(0) // the store's time is never earlier than that of its last entry
 		}
-		return time.Now()
+		return time.Now().Add(ahead - time.Duration(correctionMillis.Load())*time.Millisecond)
 	}
 	store, err := openWithJobs(cmd, filepath.Join(datadir.Group(dir), "cask"), options)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = store.Close() }() // it was only read
+	correction, err := command.Correction(propose.NewReadTx(store))
+	if err != nil {
+		return fmt.Errorf("nothing was brought back from %s: read its clock: %w", src.name, err)
+	}
+	correctionMillis.Store(correction)
 	from := redismove.Selection{Keys: k.keys, Prefixes: k.prefixes, Routes: routes, All: k.all, Merge: k.merge, DryRun: k.dryRun}
 	from.Ask = func(db int, args []any) client.Result {
 		reply := evaluate(store, db, args)
@@ -157,7 +168,7 @@ func (k *keysFlags) bringBack(cmd *cobra.Command, c *cli.Connection, src origin,
 	if len(k.keys)+len(k.prefixes) == 0 {
 		from.Prefixes = []string{""}
 	}
-	return redismove.FromBackup(cmd, from, redismove.Target{Connection: c, Prefix: k.toPrefix, Keep: !k.replace})
+	return redismove.FromBackup(cmd, from, to)
 }
 
 // reach finds a wrong address or password before a long download.

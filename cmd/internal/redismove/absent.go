@@ -11,10 +11,10 @@ import (
 )
 
 // administration has the commands with which servers, their operators and this program talk to a
-// server. No application misses them.
+// server. No application misses them: one that reads the times of fields also sets some.
 var administration = strings.Fields(`acl asking bgrewriteaof bgsave client|capa cluster commandlog
-	config debug failover lastsave latency lolwut memory module pfdebug pfselftest psync raftcask replconf
-	replicaof restore-asking save sentinel shutdown slaveof slowlog sync`)
+	config debug failover hpexpiretime hpttl lastsave latency lolwut memory module pfdebug pfselftest psync
+	raftcask replconf replicaof restore-asking save sentinel shutdown slaveof slowlog sync`)
 
 // calledCommands returns the names in an answer to INFO commandstats, such as "object|freq".
 func calledCommands(stats state) (names []string) {

@@ -132,8 +132,7 @@ type restorer struct {
 	*pair
 	route  Route
 	result *Returned
-	// drafted has the names in the cluster of the collections that are copied through a draft, if
-	// at all.
+	// drafted has the draftStem of each collection that is copied through a draft, if at all.
 	drafted map[string]bool
 }
 
@@ -166,7 +165,7 @@ func (r *restorer) run(ctx context.Context, p *pair, found, matched map[string]b
 		var others []*key
 		for _, k := range keys {
 			if k.kind != "string" && k.bytes > maxDumpBytes {
-				r.drafted[k.stored] = true
+				r.drafted[k.draftStem()] = true
 			}
 			if k.kind == "list" || k.kind == "zset" || k.kind == "stream" {
 				queues = append(queues, k)
@@ -269,7 +268,7 @@ func (r *restorer) copyBatch(ctx context.Context, keys []*key) error {
 		if k := keys[i]; slices.Contains(rest, k) {
 			failed = r.copyPages(ctx, k)
 			if k.kind != "string" {
-				r.drafted[k.stored] = true
+				r.drafted[k.draftStem()] = true
 			}
 		}
 		err = r.finishCopy(ctx, keys[i], failed)
@@ -311,12 +310,10 @@ func (p *pair) attributes(ctx context.Context, k *key) (flags string, leased boo
 // copyWithFlags writes a value, its flags and its expiry in one step, because the next restore
 // skips a key that exists.
 func (p *pair) copyWithFlags(ctx context.Context, k *key, flags string) error {
-	value, err := p.from.one(ctx, "GET", k.name)
+	value, err := p.readString(ctx, k)
 	switch {
 	case err != nil:
 		return err
-	case value == nil || k.expired():
-		return errGone
 	case k.expires.IsZero():
 		verb := "set"
 		if p.target.Keep {
@@ -337,7 +334,7 @@ func (p *pair) copyWithFlags(ctx context.Context, k *key, flags string) error {
 			}
 		}
 		batch.Do("CONSUL", "WRITE", "set", k.stored, value, flags, 0, "")
-		batch.Do("PEXPIRE", k.stored, k.ttl())
+		batch.Do(k.expireCommand(k.stored)...)
 		return nil
 	})
 	return err

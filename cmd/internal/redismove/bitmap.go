@@ -5,28 +5,44 @@ package redismove
 
 import (
 	"context"
-	"crypto/rand"
 	"strings"
 
+	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/internal/data/rdb"
 )
 
 const (
-	// leastBitmapBytes is the lowest --max-value-bytes with which bitmaps may be longer than values.
-	leastBitmapBytes = 8 << 20
+	// LeastBitmapBytes is the lowest --max-value-bytes with which bitmaps may be longer than values.
+	LeastBitmapBytes = 8 << 20
 	// bitmapPartBytes is the unit in which bitmaps are compared and written.
 	bitmapPartBytes = 16 << 10
 )
 
-// mayFitAsBitmap reports whether it is worth writing a value in parts after SET has ended with err.
-func mayFitAsBitmap(value string, err error) bool {
-	return refusedWith(err, "ERR") && len(value) > leastBitmapBytes && len(value) <= rdb.MaxStringBytes
+// MayFitAsBitmap reports whether it is worth writing a value in parts after SET has ended with err.
+func MayFitAsBitmap(valueBytes int, err error) bool {
+	return refusedWith(err, "ERR") && valueBytes > LeastBitmapBytes && valueBytes <= rdb.MaxStringBytes
+}
+
+// SetBitmap replaces a key of the cluster by a long string, in one step. The key loses its flags.
+func SetBitmap(ctx context.Context, sdk *client.Client, name, value string) error {
+	p := &pair{job: new(job), sdk: sdk, to: clusterServer(sdk)}
+	return repeated(ctx, func() error { return p.copyBitmap(ctx, &key{stored: name}, value) })
+}
+
+// FillBitmap gives an empty string of the cluster a long value. The key keeps its flags, but clients
+// can see it half written.
+func FillBitmap(ctx context.Context, sdk *client.Client, name, value string) error {
+	p := &pair{sdk: sdk, to: clusterServer(sdk)}
+	return repeated(ctx, func() error { return writeDifference(ctx, p.write, name, "", value) })
 }
 
 // copyBitmap builds a value in a draft, and gives that the name of the key.
 func (p *pair) copyBitmap(ctx context.Context, k *key, value string) error {
-	d := &draft{to: p.together, name: k.stored + draftInfix + rand.Text()}
+	d := p.newDraft(k)
 	err := writeDifference(ctx, d.write, d.name, "", value)
+	if err == nil && !k.expires.IsZero() {
+		err = p.readExpiry(ctx, k)
+	}
 	if err == nil {
 		err = d.publish(ctx, k, p.target.Keep)
 	}

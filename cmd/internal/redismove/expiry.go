@@ -16,6 +16,8 @@ const (
 	// expiryGrace is how long the source may still have a key that the target lacks. It is short,
 	// because such a key may be a lock.
 	expiryGrace = 2 * time.Second
+	// distantTolerance is by how much two times may differ that are over a thousand years away.
+	distantTolerance = 365 * 24 * time.Hour
 	// clockNoise covers the rounding of times to live.
 	clockNoise = 20 * time.Millisecond
 )
@@ -27,15 +29,35 @@ func (j *job) sameExpiry(theirs, ours time.Time, doubt time.Duration) bool {
 	if j.moves {
 		early = clockNoise
 	}
-	return ours.Sub(theirs) <= expiryTolerance && theirs.Sub(ours) <= doubt+early
+	return !isLater(ours, theirs, expiryTolerance) && !isLater(theirs, ours, doubt+early)
 }
 
-func (k *key) endsSoon() bool { return !k.expires.IsZero() && time.Until(k.expires) <= expiryGrace }
+// isLater reports whether a is after b by more than a tolerance. The times to live of a distant
+// time differ as much as the clocks of the two servers do.
+func isLater(a, b time.Time, tolerance time.Duration) bool {
+	if b.After(time.UnixMilli(distantFieldMillis)) {
+		tolerance = distantTolerance
+	}
+	return a.Sub(b) > tolerance
+}
+
+// checkStays returns errGone if the source lacks a key. It first waits for a key that is about to
+// expire, because a client may keep renewing it.
+func (p *pair) checkStays(ctx context.Context, k *key) error {
+	if k.isDueWithin(expiryGrace) {
+		select {
+		case <-time.After(time.Until(k.expires) + clockNoise):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return p.readExpiry(ctx, k)
+}
 
 // hasEnded reports whether a key has expired in the source. A hash ends with its last field, but
 // Valkey goes on listing it until it has removed the fields in the background.
 func (p *pair) hasEnded(ctx context.Context, k *key) bool {
-	if k.expired() {
+	if err := p.readExpiry(ctx, k); errors.Is(err, errGone) {
 		return true
 	}
 	if !p.fieldsMayExpire(k) {
@@ -128,7 +150,7 @@ func (h hashAt) isIn(ctx context.Context, other hashAt, grace time.Duration) (bo
 			lacks := at(values, i) == nil || otherTimes[i] == int64(fieldGone)
 			switch {
 			case times[i] == int64(fieldGone), lacks && endsWithin(times[i], grace):
-			case lacks, at(values, i) != m[1], expiry(times[i]).Sub(expiry(otherTimes[i])) > grace:
+			case lacks, at(values, i) != m[1], isLater(expiry(times[i]), expiry(otherTimes[i]), grace):
 				return false, nil
 			}
 		}

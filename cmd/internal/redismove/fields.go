@@ -76,19 +76,21 @@ func lacksCommand(err error) bool {
 	return strings.Contains(text, "unknown command") || strings.Contains(text, "needs feature level")
 }
 
-// expireCommands returns what gives the fields of a page their times. A field that has left the
-// source meanwhile must not stay for ever.
-func expireCommands(name string, page []member, times []any) (commands []command) {
-	for i, left := range times {
-		switch ms := number(left); ms {
+// pageCommands returns what adds a page of k to a key of the target, and gives its fields their
+// times. A field that has left the source meanwhile must not stay for ever.
+func (p *pair) pageCommands(ctx context.Context, k *key, name string, page []member, times []any) ([]command, error) {
+	commands := []command{addCommand(k.kind, name, page)}
+	expiries, err := p.fieldExpiries(ctx, k, page, times)
+	for i, e := range expiries {
+		switch e.millis {
 		case fieldLasts:
 		case fieldGone:
 			commands = append(commands, command{"HDEL", name, page[i][0]})
 		default:
-			commands = append(commands, command{"HPEXPIRE", name, max(ms, 1), "FIELDS", 1, page[i][0]})
+			commands = append(commands, command{e.verb, name, e.millis, "FIELDS", 1, page[i][0]})
 		}
 	}
-	return commands
+	return commands, err
 }
 
 // bothTimes has the answers of the two sides to timesCommand.

@@ -60,16 +60,11 @@ func (f *File) begin(cmd *cobra.Command, target Target, sum Summary) (*job, erro
 	}
 	sum.ofFile = true
 	j := &job{cmd: cmd, target: target, sum: sum, began: time.Now()}
-	from := &fileReader{job: j, file: f}
-	err := j.inTarget(0, func(p *pair) error {
-		ahead, err := p.to.clockAhead(cmd.Context())
-		from.clock = fileClock(ahead)
-		return unlessProblem(err) // if the user may not ask, this machine's clock counts
-	})
+	ahead, err := target.ClockAhead(cmd.Context())
 	if err != nil {
 		return nil, err
 	}
-	j.reader = from
+	j.reader = &fileReader{job: j, file: f, clock: fileClock(ahead)}
 	total := f.total()
 	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string {
 		return fmt.Sprintf("%s %d of %d keys; %d members read in pages", sum.did, j.done.Load(), total, j.members.Load())

@@ -67,6 +67,8 @@ func (k *fileKey) answer(c command) (answer any, err error) {
 			return "none", nil
 		}
 		return kind, nil
+	case "PTTL":
+		return k.ttl(), nil
 	case "DUMP":
 		payload, err := k.Payload()
 		return string(payload), err
@@ -91,12 +93,31 @@ func (k *fileKey) answer(c command) (answer any, err error) {
 	case "HPTTL":
 		_, times, err := k.lookUp(c[4:])
 		return times, err
+	case "HPEXPIRETIME":
+		_, times, err := k.lookUp(c[4:])
+		for i, left := range times {
+			if number(left) >= 0 {
+				times[i] = k.fields[text(c[4+i])].ExpireAt
+			}
+		}
+		return times, err
 	case "XINFO":
 		return k.describeStream(c), nil
 	case "XPENDING":
 		return k.pendingPage(k.groupAt(c[2]), c[3] == "-", numberAt(5))
 	}
 	return nil, fmt.Errorf("BUG: a file does not answer %v", c[0])
+}
+
+// ttl answers PTTL.
+func (k *fileKey) ttl() int64 {
+	switch {
+	case k.clock.hasEnded(k.Key):
+		return keyGone
+	case k.ExpireAt == 0:
+		return -1
+	}
+	return max(k.ExpireAt-k.clock.nowMillis(), 0)
 }
 
 // members yields all but the fields that have expired.

@@ -77,7 +77,7 @@ func (p *pair) restore(ctx context.Context, keys []*key) (rest []*key, err error
 	sameTime := sync.OnceValue(func() bool { return p.clocksAgree(ctx) })
 	for i, k := range small {
 		value, found := values[i].Value.(string) // after a refusal, the key is copied in pages
-		inPages := !found || k.expired() || len(value) > batchBytes
+		inPages := !found || k.isDueWithin(0) || len(value) > batchBytes
 		if k.kind != "string" {
 			k.form = formOf(value)
 			inPages = inPages || value == ""
@@ -124,19 +124,9 @@ func (p *pair) writeCommand(k *key, value string) command {
 	return set
 }
 
-// ttl returns the milliseconds that the key has left, at least 1; or 0 if it does not expire.
-func (k *key) ttl() int64 {
-	if k.expires.IsZero() {
-		return 0
-	}
-	return max(k.expires.UnixMilli()-time.Now().UnixMilli(), 1)
-}
-
-func (k *key) expired() bool { return !k.expires.IsZero() && time.Now().After(k.expires) }
-
 // copyPages copies a key with the ordinary commands of its type.
 func (p *pair) copyPages(ctx context.Context, k *key) error {
-	d := &draft{to: p.together, name: k.stored + draftInfix + rand.Text()}
+	d := p.newDraft(k)
 	try := func() error { return p.copyThrough(ctx, k, d) }
 	err := repeated(ctx, try)
 	if isProblem(err) && p.fieldsMayExpire(k) { // the draft ends if all fields in it expire early
@@ -167,8 +157,15 @@ func (p *pair) copyThrough(ctx context.Context, k *key, d *draft) (err error) {
 			if err != nil {
 				return err
 			}
-			return d.write(ctx, append([]command{addCommand(k.kind, d.name, page)}, expireCommands(d.name, page, times)...)...)
+			commands, err := p.pageCommands(ctx, k, d.name, page, times)
+			if err != nil {
+				return err
+			}
+			return d.write(ctx, commands...)
 		})
+	}
+	if err == nil {
+		err = p.readExpiry(ctx, k)
 	}
 	if err == nil {
 		err = d.publish(ctx, k, p.target.Keep)
@@ -182,17 +179,26 @@ func (p *pair) copyThrough(ctx context.Context, k *key, d *draft) (err error) {
 	return err
 }
 
-func (p *pair) copyString(ctx context.Context, k *key) error {
+// readString returns the value of a key, and brings its expiry up to date.
+func (p *pair) readString(ctx context.Context, k *key) (string, error) {
 	value, err := p.from.one(ctx, "GET", k.name)
 	switch {
 	case err != nil:
-		return err
-	case value == nil || k.expired():
-		return errGone
+		return "", err
+	case value == nil:
+		return "", errGone
 	}
-	answer, err := p.to.one(ctx, p.writeCommand(k, text(value))...)
-	if mayFitAsBitmap(text(value), err) {
-		return p.copyBitmap(ctx, k, text(value))
+	return text(value), p.readExpiry(ctx, k)
+}
+
+func (p *pair) copyString(ctx context.Context, k *key) error {
+	value, err := p.readString(ctx, k)
+	if err != nil {
+		return err
+	}
+	answer, err := p.to.one(ctx, p.writeCommand(k, value)...)
+	if MayFitAsBitmap(len(value), err) {
+		return p.copyBitmap(ctx, k, value)
 	}
 	if err == nil && answer == nil {
 		return errExists
@@ -284,6 +290,13 @@ type draft struct {
 	begun bool
 }
 
+func (p *pair) newDraft(k *key) *draft {
+	return &draft{to: p.together, name: k.draftStem() + draftInfix + rand.Text()}
+}
+
+// draftStem returns as much of the key's name as leaves room for the rest of a draft's name.
+func (k *key) draftStem() string { return k.stored[:min(len(k.stored), longKeyBytes)] }
+
 // write runs commands on the draft, and puts off its expiry.
 func (d *draft) write(ctx context.Context, commands ...command) error {
 	renew := command{"PEXPIRE", d.name, abandonedAfter.Milliseconds()}
@@ -303,17 +316,10 @@ func (d *draft) write(ctx context.Context, commands ...command) error {
 
 // publish gives the draft the expiry and the name of the key. With keep, it replaces no key.
 func (d *draft) publish(ctx context.Context, k *key, keep bool) error {
-	switch {
-	case k.expired():
-		return errGone
-	case !d.begun: // the source has shown no member, although it has the key
+	if !d.begun { // the source has shown no member, although it has the key
 		return errChanged
 	}
-	expire := command{"PERSIST", d.name}
-	if !k.expires.IsZero() {
-		expire = command{"PEXPIRE", d.name, k.ttl()}
-	}
-	_, err := d.to.one(ctx, expire...) // not in one pipeline: if this fails, the draft must keep its name
+	_, err := d.to.one(ctx, k.expireCommand(d.name)...) // not in one pipeline: if this fails, the draft must keep its name
 	if err != nil {
 		return err
 	}

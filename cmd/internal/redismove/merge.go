@@ -107,10 +107,10 @@ func (m *merger) add(ctx context.Context, page []member) error {
 	return err
 }
 
-// addFieldsScript gets a name, a value and a time to live for each field; -1 means none.
-const addFieldsScript = `for i = 1, #ARGV, 3 do
+// addFieldsScript gets a name, a value, a time and its command for each field; -1 means no time.
+const addFieldsScript = `for i = 1, #ARGV, 4 do
   if redis.call('HSETNX', KEYS[1], ARGV[i], ARGV[i+1]) == 1 and ARGV[i+2] ~= '-1' then
-    redis.call('HPEXPIRE', KEYS[1], ARGV[i+2], 'FIELDS', 1, ARGV[i])
+    redis.call(ARGV[i+3], KEYS[1], ARGV[i+2], 'FIELDS', 1, ARGV[i])
   end
 end`
 
@@ -121,21 +121,21 @@ func (m *merger) addFields(ctx context.Context, page []member) error {
 	if err != nil {
 		return err
 	}
+	expiries, err := m.fieldExpiries(ctx, m.key, page, times)
+	if err != nil {
+		return err
+	}
 	script := command{"EVAL", addFieldsScript, 1, m.key.stored}
 	var adds, expires []command
 	for i, field := range page {
-		left := int64(fieldLasts)
-		if i < len(times) {
-			left = number(times[i])
-		}
-		if left == fieldGone {
+		e := expiries[i]
+		if e.millis == fieldGone {
 			continue
 		}
-		if left != fieldLasts {
-			left = max(left, 1)
-			expires = append(expires, command{"HPEXPIRE", m.key.stored, left, "NX", "FIELDS", 1, field[0]})
+		if e.millis != fieldLasts {
+			expires = append(expires, command{e.verb, m.key.stored, e.millis, "NX", "FIELDS", 1, field[0]})
 		}
-		script, adds = append(script, field[0], field[1], left), append(adds, command{"HSETNX", m.key.stored, field[0], field[1]})
+		script, adds = append(script, field[0], field[1], e.millis, e.verb), append(adds, command{"HSETNX", m.key.stored, field[0], field[1]})
 	}
 	if len(expires) == 0 {
 		_, err = m.to.all(ctx, adds...)

@@ -69,21 +69,14 @@ func (p *pair) sameLength(ctx context.Context, k *key) (bool, error) {
 }
 
 func (p *pair) patchExpiry(ctx context.Context, k *key) error {
-	asked := time.Now()
-	theirs, err := p.from.one(ctx, "PTTL", k.name) // anew, because the copy may have taken long
-	if err != nil {
+	if err := p.readExpiry(ctx, k); err != nil {
 		return err
 	}
-	k.expires, k.doubt = expiry(theirs), time.Since(asked)
-	switch ours, err := p.to.one(ctx, "PTTL", k.stored); {
-	case number(theirs) == -2:
-		return errGone
-	case err != nil || p.compareExpiry(k, ours) == nil:
+	ours, err := p.to.one(ctx, "PTTL", k.stored)
+	if err != nil || p.compareExpiry(k, ours) == nil {
 		return err
-	case k.expires.IsZero():
-		return p.applyAll(ctx, command{"PERSIST", k.stored})
 	}
-	return p.applyAll(ctx, command{"PEXPIRE", k.stored, k.ttl()})
+	return p.applyAll(ctx, k.expireCommand(k.stored))
 }
 
 func (p *pair) patchString(ctx context.Context, k *key) error {
@@ -99,7 +92,7 @@ func (p *pair) patchString(ctx context.Context, k *key) error {
 		return err
 	}
 	err = p.applyAll(ctx, command{"SET", k.stored, theirs})
-	if mayFitAsBitmap(text(theirs), err) {
+	if MayFitAsBitmap(len(text(theirs)), err) {
 		return p.patchBitmap(ctx, k, text(ours), text(theirs))
 	}
 	return err
@@ -129,7 +122,11 @@ func (p *pair) patchMembers(ctx context.Context, k *key) (timed bool, err error)
 		if wrong == nil {
 			return nil
 		}
-		return p.write(ctx, append([]command{addCommand(k.kind, k.stored, wrong)}, expireCommands(k.stored, wrong, wrongTimes)...)...)
+		commands, err := p.pageCommands(ctx, k, k.stored, wrong, wrongTimes)
+		if err != nil {
+			return err
+		}
+		return p.write(ctx, commands...)
 	})
 	if err != nil {
 		return timed, err

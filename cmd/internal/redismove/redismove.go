@@ -92,7 +92,7 @@ type problem string
 
 func (p problem) Error() string { return string(p) }
 
-// errGone means that a key is no longer in the source.
+// errGone means that the source has answered that it no longer has a key.
 var errGone = errors.New("the key is gone")
 
 // Source is what import and verify read: a Server, or a *File.
@@ -306,7 +306,7 @@ type key struct {
 	bytes   int64         // an estimate; batchBytes if the source gives none
 	form    string        // the first byte of its payload of DUMP, if that was read
 
-	expireAt int64 // of a file's key: expires, as a Unix time in milliseconds on the cluster's clock
+	expireAt int64 // expires as a Unix time in milliseconds, if it is distant or from a file
 }
 
 // describe returns the keys that exist and have one of our types.
@@ -330,8 +330,8 @@ func (p *pair) describe(ctx context.Context, names []string) ([]*key, error) {
 		case kind.Err != nil || ttl.Err != nil:
 			err = p.conclude(k, errors.Join(kind.Err, ttl.Err))
 		case !hasTTL:
-			err = p.conclude(k, problem("the answer to PTTL is no number"))
-		case k.kind == "none" || number(ttl.Value) == -2:
+			err = p.conclude(k, errNoTTL)
+		case k.kind == "none" || number(ttl.Value) == keyGone:
 			err = p.conclude(k, errGone)
 		case !known:
 			err = p.conclude(k, problem("raftcask does not have the type "+strconv.Quote(k.kind)))
@@ -341,6 +341,9 @@ func (p *pair) describe(ctx context.Context, names []string) ([]*key, error) {
 		if err != nil {
 			return nil, err
 		}
+	}
+	if err := p.readDistantTimes(ctx, keys...); err != nil {
+		return nil, err
 	}
 	return keys, p.guessSizes(ctx, keys)
 }
@@ -368,16 +371,6 @@ func (p *pair) guessSizes(ctx context.Context, keys []*key) error {
 		}
 	}
 	return err
-}
-
-// expiry converts an answer to PTTL to a time on this machine, so that the clocks of the two sides
-// need not agree. The zero time is never.
-func expiry(ttl any) time.Time {
-	ms := number(ttl)
-	if ms < 0 {
-		return time.Time{}
-	}
-	return time.UnixMilli(time.Now().UnixMilli() + ms) // a Duration holds only 292 years
 }
 
 // conclude counts a key, and names it if it has a problem. It returns err if the command cannot go

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
@@ -60,6 +61,18 @@ func (t Target) dial(database int) (*client.Client, error) {
 	connection := *t.Connection
 	connection.Database = t.databaseFor(database)
 	return connection.Dial(t.Only)
+}
+
+// ClockAhead returns how far the cluster's clock is ahead of this machine's, or 0 if the user may
+// not ask. That clock decides what has expired in a file or a backup.
+func (t Target) ClockAhead(ctx context.Context) (time.Duration, error) {
+	sdk, err := t.dial(0)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = sdk.Close() }() // nothing was written
+	ahead, err := clusterServer(sdk).clockAhead(ctx)
+	return ahead, unlessProblem(err)
 }
 
 // isOneDatabase reports whether the user has named a database of the cluster.

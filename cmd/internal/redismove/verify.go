@@ -64,8 +64,8 @@ func (d difference) Error() string { return string(d) }
 
 func differs(format string, args ...any) error { return difference(fmt.Sprintf(format, args...)) }
 
-// conclude is pair.conclude for a comparison. What has left the source, or is about to expire
-// there, is no difference.
+// conclude is pair.conclude for a comparison. What has left the source, or leaves it within
+// expiryGrace, is no difference.
 func (v *verifier) conclude(ctx context.Context, p *pair, k *key, found error) error {
 	d, isDifference := errors.AsType[difference](found)
 	if !isDifference && !isProblem(found) {
@@ -79,11 +79,9 @@ func (v *verifier) conclude(ctx context.Context, p *pair, k *key, found error) e
 			return p.conclude(k, err)
 		}
 	}
-	switch kind, err := p.from.one(ctx, "TYPE", k.name); {
+	switch err := p.checkStays(ctx, k); {
 	case err != nil:
 		return p.conclude(k, err)
-	case kind == "none" || k.endsSoon():
-		return p.conclude(k, errGone)
 	case !isDifference:
 		return p.conclude(k, found)
 	case d == "":
