@@ -2,6 +2,7 @@ package bulk
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"encoding/base64"
 	"encoding/csv"
@@ -21,6 +22,7 @@ import (
 
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/compressed"
+	"github.com/raftcask/raftcask/cmd/internal/redismove"
 )
 
 // destination takes the keys of an export.
@@ -175,7 +177,8 @@ func encodeMapEntry(p pair) (string, error) {
 func encodeLine(p pair) (string, error) {
 	object := map[string]any{"type": "string"}
 	for name, text := range map[string]string{"key": p.key, "value": string(p.value)} {
-		if strings.ContainsRune(text, utf8.RuneError) {
+		isBitmap := len(text) > partBytes && strings.Contains(text, "\x00") // JSON needs six bytes for a zero
+		if isBitmap || strings.ContainsRune(text, utf8.RuneError) {
 			name, text = name+"_base64", base64.StdEncoding.EncodeToString([]byte(text))
 		}
 		object[name] = text
@@ -236,6 +239,8 @@ func tableForm(separator rune) form {
 	}}
 }
 
+const errFileName = problem("the file system does not allow this name; " + anyKey)
+
 // treeExport writes a file for each key. Whoever may write a key must not reach other files by it.
 type treeExport struct {
 	root   *os.Root
@@ -254,13 +259,20 @@ func openTree(dir, prefix string) (destination, error) {
 	} else if len(entries) > 0 {
 		return nil, fmt.Errorf("%s is not empty: export overwrites nothing", printable(dir))
 	}
+	dir, err := realPath(dir)
+	if err != nil {
+		return nil, err
+	}
 	root, err := os.OpenRoot(dir)
 	return &treeExport{root, prefix}, err
 }
 
+// isFolder reports whether a key stands for a folder, as Consul's UI makes them.
+func (p pair) isFolder() bool { return strings.HasSuffix(p.key, "/") && len(p.value) == 0 }
+
 func (e *treeExport) add(p pair) error {
 	rest := strings.TrimPrefix(p.key, e.prefix)
-	folder := strings.HasSuffix(p.key, "/") && len(p.value) == 0 // as Consul's UI makes them
+	folder := p.isFolder()
 	switch {
 	case folder && rest == "":
 		return nil
@@ -279,6 +291,10 @@ func (e *treeExport) add(p pair) error {
 	if slices.ContainsFunc(strings.Split(rest, "/"), isClutter) {
 		return problem("import would take its file for one of version control or a file manager; " + anyKey)
 	}
+	// A Root creates longer paths than import can open.
+	if _, err := os.Lstat(filepath.Join(e.root.Name(), path)); errors.Is(err, syscall.ENAMETOOLONG) {
+		return errFileName
+	}
 	err := e.root.MkdirAll(filepath.Dir(path), 0o700)
 	var file *os.File
 	if err == nil && folder {
@@ -290,15 +306,38 @@ func (e *treeExport) add(p pair) error {
 	case errors.Is(err, fs.ErrExist), errors.Is(err, syscall.ENOTDIR):
 		return problem("another key's file is in its way; " + anyKey)
 	case errors.Is(err, syscall.ENAMETOOLONG), errors.Is(err, syscall.EILSEQ):
-		return problem("the file system does not allow this name; " + anyKey)
-	case err != nil || folder:
+		return errFileName
+	case err != nil:
 		return err
+	case folder:
+		return e.mark(path, nil)
 	}
 	_, err = file.Write(p.value)
 	if err = errors.Join(err, file.Close()); err != nil {
 		_ = e.root.Remove(path) // half a value must not be imported; the first error matters
+		return err
 	}
-	return err
+	return e.mark(path, p.value)
+}
+
+// mark puts a valuesMark wherever import would refuse a new file, or a directory above it.
+func (e *treeExport) mark(path string, value []byte) error {
+	const text = "raftcask export wrote this directory. Its files are values, whatever they look like.\n"
+	refused := len(value) > redismove.LeastBitmapBytes
+	if !refused {
+		var found inspection
+		foreign := found.file(filepath.Base(path), bytes.NewReader(value), 0)
+		refused = foreign != "" || found.hasUsers
+	}
+	for ; path != "."; refused = false {
+		path = filepath.Dir(path)
+		if refused || foreignDirectory(filepath.Join(e.root.Name(), path)) != "" {
+			if err := e.root.WriteFile(filepath.Join(path, valuesMark), []byte(text), 0o600); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 func (e *treeExport) end(err error) error { return errors.Join(err, e.root.Close()) }

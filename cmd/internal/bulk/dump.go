@@ -60,7 +60,7 @@ type pair struct {
 	temporary bool // in an export: the key has a time to live or a lease
 }
 
-// dump is a whole file, of which every key can be stored.
+// dump is a file, or a part of one, of which every key can be stored.
 type dump struct {
 	format  string // in which it was read
 	consul  bool   // the file has flags
@@ -72,14 +72,16 @@ type dump struct {
 	// valueless says that no key of etcd has a value. The values may be empty, or the file may have
 	// been written with --keys-only: etcdctl shows no difference.
 	valueless bool
+	watched   bool // the file has events, which may undo earlier ones
 }
 
 // dumpParser reads one file.
 type dumpParser struct {
 	dump
-	asked    string // the value of --format
-	prefix   string
-	maxValue int
+	asked       string // the value of --format
+	prefix      string
+	maxValue    int
+	linesBefore int // of the file, before text
 
 	text   string
 	d      *json.Decoder
@@ -105,9 +107,13 @@ func parseDump(data []byte, format, prefix string, maxValue int) (dump, error) {
 	if err := input.CheckUTF16(data); err != nil {
 		return dump{}, err
 	}
-	text := input.DecodeExactly(data)
+	return parseText(input.DecodeExactly(data), 0, format, prefix, maxValue)
+}
+
+// parseText is parseDump for decoded text that follows some lines of its file.
+func parseText(text string, linesBefore int, format, prefix string, maxValue int) (dump, error) {
 	read := func(plain bool) (*dumpParser, error) {
-		p := &dumpParser{asked: format, prefix: prefix, maxValue: maxValue, text: text, plain: plain, seen: map[string]int{}}
+		p := &dumpParser{asked: format, prefix: prefix, maxValue: maxValue, text: text, linesBefore: linesBefore, plain: plain, seen: map[string]int{}}
 		p.lacking, p.events, p.deleted = map[string]string{}, map[string]pair{}, map[string]bool{}
 		return p, p.parse()
 	}
@@ -141,7 +147,7 @@ func parseDump(data []byte, format, prefix string, maxValue int) (dump, error) {
 func (p *dumpParser) place(offset int) string {
 	before := input.UnixLines(p.text[:offset])
 	line := before[strings.LastIndexByte(before, '\n')+1:]
-	return fmt.Sprintf("line %d, column %d", strings.Count(before, "\n")+1, utf8.RuneCountInString(line)+1)
+	return fmt.Sprintf("line %d, column %d", p.linesBefore+strings.Count(before, "\n")+1, utf8.RuneCountInString(line)+1)
 }
 
 // jsonBeginning tells JSON from a key such as {user}:1 in the output of "raftcask list".
@@ -225,7 +231,7 @@ func (p *dumpParser) parseAsAsked() error {
 // count refuses a file of too many keys.
 func (p *dumpParser) count() error {
 	if len(p.pairs)+len(p.skipped)+len(p.problems)+len(p.lacking)+len(p.events)+len(p.deleted) >= maxDumpKeys {
-		return fmt.Errorf("the file has more than %d keys; export one prefix at a time", maxDumpKeys)
+		return fmt.Errorf("the file has more than %d keys; split it", maxDumpKeys)
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
@@ -21,7 +22,7 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/flagset"
 )
 
-// maxDumpBytes limits an unpacked dump, because all of it is checked in memory before the first write.
+// maxDumpBytes limits an unpacked dump that cannot be read in parts, and so is checked in memory.
 const maxDumpBytes = 256 << 20
 
 // isDump reports whether the source of an import is standard input, a file or a pipe.
@@ -44,19 +45,19 @@ func (o *options) importDump(cmd *cobra.Command, sdk *client.Client, source stri
 	case o.format == "" && isUsers(file.text):
 		return o.importUsers(cmd, sdk, source, file.text)
 	}
-	d, err := o.loadDump(cmd, source, file.text, func() (int, error) { return valueLimit(cmd.Context(), sdk) })
+	d, err := o.loadDump(cmd, source, file, func() (int, error) { return valueLimit(cmd.Context(), sdk) })
 	if err != nil {
 		return fmt.Errorf("nothing is imported from %s: %w", sourceName(source), err)
 	}
 	j := &job{cmd: cmd, sdk: sdk, out: o.Output, sum: summary{did: "imported", format: d.format, Skipped: len(d.skipped)}, began: began}
-	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string { return fmt.Sprintf("imported %d of %d keys", j.done.Load(), len(d.pairs)) })
-	j.sayRemarks(d, "not imported")
-	store := func(ctx context.Context, p pair) error { return j.storePair(ctx, p, d.consul) }
+	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string { return fmt.Sprintf("imported %d of %d keys", j.done.Load(), d.keys) })
+	j.sayRemarks(d.dump, "not imported")
+	store := func(ctx context.Context, p pair) error { return j.storePair(ctx, p, d) }
 	if d.valueless {
 		store = j.storeEmpty
 		j.shown.Say("warning: all values are empty; if the file was written with --keys-only, write it again without that")
 	}
-	return j.end(j.eachPair(d.pairs, o.workers, store), func() cli.Result { return movedKeys(j.sum) })
+	return j.end(j.eachPair(d, o.workers, store), func() cli.Result { return movedKeys(j.sum) })
 }
 
 // sayRemarks prints what the parser has left out of a dump, and its doubts.
@@ -73,16 +74,21 @@ func (j *job) sayRemarks(d dump, failed string) {
 }
 
 // eachPair passes each key to the function work, until that returns an error.
-func (j *job) eachPair(pairs []pair, workers int, work func(context.Context, pair) error) error {
+func (j *job) eachPair(d *checkedDump, workers int, work func(context.Context, pair) error) error {
 	working, ctx := errgroup.WithContext(j.cmd.Context())
 	working.SetLimit(workers)
-	for _, p := range pairs {
-		if ctx.Err() != nil {
-			break
+	memory := semaphore.NewWeighted(maxValueBytes)
+	err := d.each(func(p pair) error {
+		if err := memory.Acquire(ctx, int64(len(p.value))); err != nil {
+			return err // ctx has ended
 		}
-		working.Go(func() error { return work(ctx, p) })
-	}
-	return cmp.Or(working.Wait(), j.cmd.Context().Err())
+		working.Go(func() error {
+			defer memory.Release(int64(len(p.value)))
+			return work(ctx, p)
+		})
+		return nil
+	})
+	return cmp.Or(working.Wait(), err, j.cmd.Context().Err())
 }
 
 func sourceName(source string) string {
@@ -92,29 +98,73 @@ func sourceName(source string) string {
 	return printable(source)
 }
 
+// checkedDump is a whole file, of which every key can be stored.
+type checkedDump struct {
+	dump
+	inParts bool // export has written it: the keys are in order, and not in memory
+	// each passes all keys to visit, until that returns an error.
+	each func(visit func(pair) error) error
+
+	keys, longestBytes int
+	flagged            string // the first key with flags
+}
+
+// note counts the keys of a part of the file, or of all of it.
+func (c *checkedDump) note(part dump) {
+	c.keys += len(part.pairs)
+	c.longestBytes = max(c.longestBytes, part.longestValue())
+	c.consul = c.consul || part.consul
+	if i := slices.IndexFunc(part.pairs, func(p pair) bool { return p.flags != 0 }); i >= 0 {
+		c.flagged = cmp.Or(c.flagged, part.pairs[i].key)
+	}
+}
+
 // loadDump checks a dump. It asks for the longest allowed value last, so that a wrong file is
 // refused without a cluster.
-func (o *options) loadDump(cmd *cobra.Command, source string, data []byte, longest func() (int, error)) (dump, error) {
+func (o *options) loadDump(cmd *cobra.Command, source string, file *sourceFile, longest func() (int, error)) (*checkedDump, error) {
 	format := o.format
 	// An empty file is usually what a failed command has left. But export writes no keys so.
-	if named, _, _ := chooseFormat(source, ""); len(data) == 0 && named == formatLines {
+	if named, _, _ := chooseFormat(source, ""); len(file.text) == 0 && file.exported == "" && named == formatLines {
 		format = cmp.Or(format, named)
 	}
-	d, err := parseDump(data, format, o.prefix, maxValueBytes)
+	d, err := file.check(cmd.Context(), format, o.prefix, maxValueBytes)
 	if err != nil {
-		return dump{}, err
+		return nil, err
 	}
 	cli.Say(cmd.ErrOrStderr(), "%s is read as %s (--format %s)", sourceName(source), formatNames[d.format], d.format)
 	if o.Database != 0 {
-		if i := slices.IndexFunc(d.pairs, func(p pair) bool { return p.flags != 0 }); i >= 0 {
-			return dump{}, fmt.Errorf("the key %.100q has flags, which exist only in database 0", d.pairs[i].key)
+		if d.flagged != "" {
+			return nil, fmt.Errorf("the key %.100q has flags, which exist only in database 0", d.flagged)
 		}
 		d.consul = false
 	}
 	limit, err := longest()
-	if err == nil && d.longestValue() > limit {
-		return parseDump(data, o.format, o.prefix, limit) // names the place
+	asBitmaps := d.inParts && limit >= redismove.LeastBitmapBytes
+	if err == nil && d.longestBytes > limit && !asBitmaps {
+		return file.check(cmd.Context(), o.format, o.prefix, limit) // names the place
 	}
+	return d, err
+}
+
+// check reads all of a dump. If a file only begins as those of export do, it must fit into memory.
+func (s *sourceFile) check(ctx context.Context, format, prefix string, maxValue int) (*checkedDump, error) {
+	if s.exported != "" {
+		d, partsErr := s.checkParts(ctx, prefix, maxValue)
+		if partsErr == nil || ctx.Err() != nil {
+			return d, partsErr
+		}
+		in, err := s.rewind()
+		if err == nil {
+			s.text, err = readDump(in, maxDumpBytes)
+		}
+		if err != nil {
+			return nil, partsErr
+		}
+		s.exported = ""
+	}
+	whole, err := parseDump(s.text, format, prefix, maxValue)
+	d := &checkedDump{dump: whole, each: whole.eachPair}
+	d.note(whole)
 	return d, err
 }
 
@@ -133,9 +183,18 @@ func readDump(in *bufio.Reader, limit int64) ([]byte, error) {
 	case err != nil:
 		return nil, fmt.Errorf("it cannot be read to its end: %w", err)
 	case int64(len(data)) > limit:
-		return nil, fmt.Errorf("its contents are longer than %s; export one prefix at a time", flagset.FormatSize(limit))
+		return nil, fmt.Errorf("its contents are longer than %s, the limit for a file that export has not written; split it", flagset.FormatSize(limit))
 	}
 	return data, nil
+}
+
+func (d *dump) eachPair(visit func(pair) error) error {
+	for _, p := range d.pairs {
+		if err := visit(p); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (d *dump) longestValue() (n int) {
@@ -161,13 +220,27 @@ func valueLimit(ctx context.Context, sdk *client.Client) (int, error) {
 }
 
 // storePair writes a key, with its flags if the dump has flags.
-func (j *job) storePair(ctx context.Context, p pair, flags bool) error {
+func (j *job) storePair(ctx context.Context, p pair, d *checkedDump) error {
 	args := []any{"SET", p.key, p.value}
-	if flags && len(p.key) <= maxFlaggedKeyBytes {
+	if d.consul && len(p.key) <= maxFlaggedKeyBytes {
 		args = []any{"CONSUL", "WRITE", "set", p.key, p.value, p.flags, 0, ""}
 	}
 	_, err := j.write(ctx, args...)
+	if d.inParts && redismove.MayFitAsBitmap(len(p.value), err) {
+		err = j.storeBitmap(ctx, p)
+	}
 	return j.count(err, "not imported", p.key, len(p.value))
+}
+
+// storeBitmap writes an exported value that is too long for one command.
+func (j *job) storeBitmap(ctx context.Context, p pair) error {
+	if p.flags == 0 {
+		return redismove.SetBitmap(ctx, j.sdk, p.key, string(p.value))
+	}
+	if _, err := j.write(ctx, "CONSUL", "WRITE", "set", p.key, "", p.flags, 0, ""); err != nil {
+		return err
+	}
+	return redismove.FillBitmap(ctx, j.sdk, p.key, string(p.value))
 }
 
 // storeEmpty creates a key with the empty value. The file may only lack the value, so a key that has

@@ -291,6 +291,7 @@ func eitherForm(name, text string, encoded *string) ([]byte, error) {
 
 // event applies a line of "raftcask watch" to what the earlier lines have left.
 func (p *dumpParser) event(kind, key string, value []byte) error {
+	p.watched = true
 	delete(p.lacking, key)
 	switch kind {
 	case "reset", "flush":

@@ -4,6 +4,7 @@ package bulk
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,15 +22,16 @@ import (
 // signatureBytes is enough to recognize an RDB file.
 const signatureBytes = 10
 
-// sourceFile is an RDB file, which stays on disk, or else text.
+// sourceFile is an RDB file or a long file of export, which stay on disk, or else text.
 type sourceFile struct {
-	rdb  *redismove.File
-	text []byte
+	rdb      *redismove.File
+	exported string // the format in which export seems to have written it
+	text     []byte
 
 	given, copied *os.File // nil if there is none
 }
 
-// openSource reads all of a file, or of standard input. The caller must close the result.
+// openSource opens a file, or standard input. The caller must close the result.
 func (o *options) openSource(cmd *cobra.Command, source string) (_ *sourceFile, err error) {
 	s, from := new(sourceFile), cmd.InOrStdin()
 	if source != "-" {
@@ -63,8 +65,7 @@ func (s *sourceFile) read(ctx context.Context, from io.Reader, format string) er
 		return fmt.Errorf("it cannot be read to its end: %w", err)
 	}
 	if format != "" || !rdb.IsFile(head) {
-		s.text, err = readDump(in, maxDumpBytes)
-		return err
+		return s.readText(ctx, in, format)
 	}
 	file := s.given
 	if !isPlainRDB(file) {
@@ -80,6 +81,46 @@ func (s *sourceFile) read(ctx context.Context, from io.Reader, format string) er
 	return err
 }
 
+// readText loads a dump, unless it can be read in parts.
+func (s *sourceFile) readText(ctx context.Context, in *bufio.Reader, format string) (err error) {
+	head, _ := in.Peek(in.Size()) // readDump meets the error again
+	if exported := exportedFormat(head); exported != "" && cmp.Or(format, exported) == exported {
+		in = bufio.NewReaderSize(in, partBytes)
+		if head, _ = in.Peek(partBytes); len(head) == partBytes {
+			if !isRegular(s.given) {
+				err = s.copy(ctx, in)
+			}
+			if err == nil || s.copied != nil { // without a temporary directory, memory may still do
+				s.exported = exported
+				return err
+			}
+		}
+	}
+	copyErr := err
+	if s.text, err = readDump(in, maxDumpBytes); err != nil {
+		return cmp.Or(copyErr, err)
+	}
+	return nil
+}
+
+func isRegular(file *os.File) bool {
+	info, err := file.Stat() // it fails for nil too
+	return err == nil && info.Mode().IsRegular()
+}
+
+// rewind returns the unpacked contents of an exported file, from their beginning.
+func (s *sourceFile) rewind() (*bufio.Reader, error) {
+	file := cmp.Or(s.copied, s.given)
+	if _, err := file.Seek(0, io.SeekStart); err != nil {
+		return nil, err
+	}
+	unpacked, err := compressed.Open(file)
+	if err != nil {
+		return nil, err
+	}
+	return bufio.NewReaderSize(unpacked, 64<<10), nil
+}
+
 // isPlainRDB reports whether a file can be read in place: it is no pipe, and not compressed.
 func isPlainRDB(file *os.File) bool {
 	head := make([]byte, signatureBytes)
@@ -87,7 +128,7 @@ func isPlainRDB(file *os.File) bool {
 	return err == nil && rdb.IsFile(head)
 }
 
-// copy writes a temporary file, because an RDB file is read more than once.
+// copy writes a temporary file, because the source is read more than once.
 func (s *sourceFile) copy(ctx context.Context, from io.Reader) (err error) {
 	if s.copied, err = os.CreateTemp("", "raftcask-import-"); err != nil {
 		return fmt.Errorf("make a temporary copy: %w", err)

@@ -12,8 +12,16 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/flagset"
 )
 
+// valuesMark names a file with which export says that the files beside it are values, although they
+// look like the data or the users of a database, or are as long as only a bitmap may be. No key has
+// this name, because isClutter matches it.
+const valuesMark = "._raftcask-export"
+
 // file is one regular file of a tree, with its key in the store.
-type file struct{ path, key string }
+type file struct {
+	path, key string
+	exported  bool // a valuesMark is beside it
+}
 
 // size returns how long the file is, and an error if no value may be that long.
 func (f file) size() (int64, error) {
@@ -39,10 +47,7 @@ type tree struct {
 // readTree lists the regular files under dir. The key of a file is the prefix, followed by the path
 // below dir, with slashes on every system.
 func readTree(dir, prefix string, follow bool) (*tree, error) {
-	dir, err := filepath.Abs(dir)
-	if err == nil {
-		dir, err = filepath.EvalSymlinks(dir) // dir itself may be a link
-	}
+	dir, err := realPath(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -53,6 +58,15 @@ func readTree(dir, prefix string, follow bool) (*tree, error) {
 	return t, nil
 }
 
+// realPath returns an absolute path without links.
+func realPath(dir string) (string, error) {
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		return "", err
+	}
+	return filepath.EvalSymlinks(dir)
+}
+
 // walk adds the contents of the last directory in trail. The others are those that led to it.
 // If the directory has the data of a database, walk adds no file, and says what it is.
 //
@@ -60,7 +74,9 @@ func readTree(dir, prefix string, follow bool) (*tree, error) {
 // directory "..DATE". Its user sees only the former, so walk follows them, and hides the rest.
 func (t *tree) walk(trail []string, prefix string) (foreign string) {
 	dir, before := trail[len(trail)-1], len(t.files)
-	if what := foreignDirectory(dir); what != "" {
+	_, err := os.Lstat(filepath.Join(dir, valuesMark))
+	marked := err == nil
+	if what := foreignDirectory(dir); what != "" && !marked {
 		return what
 	}
 	entries, err := os.ReadDir(dir)
@@ -70,7 +86,7 @@ func (t *tree) walk(trail []string, prefix string) (foreign string) {
 	target, _ := os.Readlink(filepath.Join(dir, "..data"))
 	mounted := strings.HasPrefix(target, "..") && !strings.Contains(target, "/")
 	for _, entry := range entries {
-		if mounted && strings.HasPrefix(entry.Name(), "..") {
+		if entry.Name() == valuesMark || mounted && strings.HasPrefix(entry.Name(), "..") {
 			continue
 		}
 		name := filepath.Join(dir, entry.Name())
@@ -84,8 +100,10 @@ func (t *tree) walk(trail []string, prefix string) (foreign string) {
 		case isClutter(entry.Name()):
 			reason = "it belongs to version control or a file manager"
 		case reason != "":
+		case kind.IsRegular() && marked:
+			t.files = append(t.files, file{path: path, key: prefix + entry.Name(), exported: true})
 		case kind.IsRegular():
-			if what := t.add(name, file{path, prefix + entry.Name()}); what != "" {
+			if what := t.add(name, file{path: path, key: prefix + entry.Name()}); what != "" {
 				t.files = t.files[:before]
 				return what
 			}

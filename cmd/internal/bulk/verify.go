@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"net"
 	"strings"
 	"time"
@@ -84,7 +85,7 @@ func (o *options) fileVerifier(cmd *cobra.Command, source string, file *sourceFi
 	case o.format == "" && isUsers(file.text):
 		return nil, errors.New(`it has users, and verify compares keys; "raftcask do ACL LIST" shows the users`)
 	}
-	d, err := o.loadDump(cmd, source, file.text, func() (int, error) { return maxValueBytes, nil })
+	d, err := o.loadDump(cmd, source, file, func() (int, error) { return maxValueBytes, nil })
 	return func(addr string) error { return o.verifyDump(cmd, addr, d, exact) }, err
 }
 
@@ -132,16 +133,16 @@ func verifyThrough(cmd *cobra.Command, addr, dir string, o options, exact bool) 
 }
 
 // verifyDump compares the keys of a dump with those that one node returns.
-func (o *options) verifyDump(cmd *cobra.Command, addr string, d dump, exact bool) error {
+func (o *options) verifyDump(cmd *cobra.Command, addr string, d *checkedDump, exact bool) error {
 	sdk, err := o.Dial(addr)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = sdk.Close() }() // everything was answered
 	j := &job{cmd: cmd, sdk: sdk, out: o.Output, sum: summary{did: "identical through " + addr + ":", Addr: addr, format: d.format, Skipped: len(d.skipped)}, began: time.Now()}
-	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string { return fmt.Sprintf("%s %d of %d keys", j.sum.did, j.done.Load(), len(d.pairs)) })
-	j.sayRemarks(d, "not compared")
-	err = j.eachPair(d.pairs, o.workers, func(ctx context.Context, p pair) error {
+	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string { return fmt.Sprintf("%s %d of %d keys", j.sum.did, j.done.Load(), d.keys) })
+	j.sayRemarks(d.dump, "not compared")
+	err = j.eachPair(d, o.workers, func(ctx context.Context, p pair) error {
 		err := j.compare(ctx, file{key: p.key}, p.value)
 		if err == nil && d.consul && len(p.key) <= maxFlaggedKeyBytes {
 			err = j.compareFlags(ctx, p)
@@ -152,7 +153,9 @@ func (o *options) verifyDump(cmd *cobra.Command, addr string, d dump, exact bool
 		}
 		return j.count(err, "not compared", p.key, len(p.value))
 	})
-	if err == nil && exact {
+	if err == nil && exact && d.inParts {
+		err = j.findExtraInOrder(o.prefix, d)
+	} else if err == nil && exact {
 		err = findExtra(j, o.prefix, d.pairs, func(p pair) string { return p.key })
 	}
 	return j.end(err, func() cli.Result { return verifiedKeys{j.verified(), j.sum.Files, d.format} })
@@ -231,6 +234,39 @@ func findExtra[T any](j *job, prefix string, source []T, keyOf func(T) string) e
 			known[key] = true // a scan may return a key twice
 			j.extra.Add(1)
 			j.report(problem("extra: " + printable(key)))
+		}
+	}
+	return nil
+}
+
+// findExtraInOrder is findExtra for a dump that is read in parts. It reads both sides in order.
+func (j *job) findExtraInOrder(prefix string, d *checkedDump) error {
+	var fileErr error
+	next, stop := iter.Pull(func(yield func(string) bool) {
+		fileErr = d.each(func(p pair) error {
+			if !yield(p.key) {
+				return context.Canceled // stop was called
+			}
+			return nil
+		})
+	})
+	defer stop()
+	known, more := next()
+	for page, err := range j.sdk.Pages(j.cmd.Context(), prefix, client.RangeOptions{NoValues: true}) {
+		if err != nil {
+			return fmt.Errorf("list the keys: %w", err)
+		}
+		for _, e := range page.Entries {
+			for more && known < e.Key {
+				known, more = next()
+			}
+			if fileErr != nil {
+				return fileErr
+			}
+			if known != e.Key {
+				j.extra.Add(1)
+				j.report(problem("extra: " + printable(e.Key)))
+			}
 		}
 	}
 	return nil
