@@ -186,7 +186,7 @@ func (c *Connection) hintIfUnreachable(to io.Writer, sdk *client.Client) (stop f
 	hint.Go(func() {
 		for wait.For(ctx, hintAfter) && sdk.Stats().Dials == 0 {
 			if sdk.Stats().FailedDials > uint64(len(c.Addrs)) {
-				Say(to, "%s cannot be reached: is the node running? \"raftcask dev\" starts a cluster; still trying", strings.Join(c.Addrs, ","))
+				Say(to, "%s cannot be reached: is the node running, and does it know your login? \"raftcask dev\" starts a cluster; still trying", strings.Join(c.Addrs, ","))
 				return
 			}
 		}
