@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/watermark"
@@ -33,6 +34,21 @@ func (g *Group) checkHistory(id string, theirs watermark.Entry) error {
 	return nil
 }
 
+// lacksApplied reports whether a candidate's log certainly lacks this node's last applied entry.
+// Raft takes a higher last term as proof that it has the entry, which holds only within one history.
+// Watermarks do not show the other history if the candidate has not applied it.
+func (g *Group) lacksApplied(candidate string, last datadir.Mark) bool {
+	if _, term := g.logEnd(); last.Term <= term {
+		return false // so an ordinary failover asks nothing
+	}
+	applied := g.mark()
+	if last.Index < applied.Index {
+		return true
+	}
+	a, err := ask(g.ctx, g.sendWithin(g.cfg.Timing.Heartbeat/4+g.pace.farthest()), candidate, compareRequest{Index: applied.Index})
+	return err == nil && a.Point.Term != 0 && a.Point.Term != applied.Term
+}
+
 // resolveFork finds out who must give way. If a majority follows this node, the other one must: it
 // runs from a copy that knows too few voters. A node without a leader asks the voters
 // (resolveDivergence).
@@ -45,18 +61,26 @@ func (n *Node) resolveFork(ctx context.Context) {
 		g.divergence.note(&fsm.DivergedError{Index: f.index, Term: g.logs.Point(f.index).Term})
 		return
 	}
-	if g.IsLeader() && g.ConfirmLeader(ctx) == nil {
+	s := g.instance()
+	if s == nil || !g.IsLeader() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout+g.Slack())
+	defer cancel()
+	// A confirmation round compares only terms, and both histories may use the same one.
+	if err := s.barrier(ctx); err == nil {
 		req := outdatedRequest{ClusterID: n.ClusterID(), Reason: "it has gone on without entries that the cluster has committed"}
 		_, _ = ask(ctx, n.send, f.node, req) // its next watermarks lead here again
 	}
 }
 
-// stampTerm logs the time soon after this node has begun to lead, unless a write does so first.
+// stampTerm logs the time soon after an outage or a start, unless a write does so first.
 // Otherwise a history in which clients only read would have no later time than the abandoned one.
 // The argument is the logged time before the first write of this term.
 func (s *raftInstance) stampTerm(ctx context.Context, before int64) {
 	g := s.group
-	if before == 0 || len(s.servers()) == 1 {
+	failover := time.Since(s.transport.Replicated.Get()) < 2*marksPause // too soon for a restore
+	if before == 0 || len(s.servers()) == 1 || failover {
 		return
 	}
 	leads := wait.For(ctx, g.cfg.Timing.Heartbeat/5)

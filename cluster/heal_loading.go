@@ -49,7 +49,7 @@ func (n *Node) tellOnce(ctx context.Context, id string, request []byte) {
 	if err != nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, tellPause)
+	ctx, cancel := context.WithTimeout(ctx, tellPause) // a slower dial goes on, for a later call
 	defer cancel()
 	_, _ = n.cfg.Peers.Call(ctx, addr, Control, request) // the answer does not matter
 }

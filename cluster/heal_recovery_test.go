@@ -116,6 +116,7 @@ func TestRestartRightAfterAnInstall(t *testing.T) {
 		c.fill("k", 200, 4<<10)
 		awaitCompaction(t, leader, 50)
 		leader = c.restartAll()
+		c.write("last", "1") // or the new leader would log the time after the snapshot
 		want := leader.group.AppliedIndex()
 		if _, err := leader.group.instance().snapshots.Take(false); err != nil {
 			t.Fatal(err)

@@ -94,3 +94,28 @@ func TestMachineThatWasSetBackToAnEarlierReleaseLosesNoWrite(t *testing.T) {
 		}
 	})
 }
+
+// The candidate's log ends with entries of another history, which it has not applied.
+func TestCandidateThatLacksAnAppliedEntryGetsNoVote(t *testing.T) {
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c, old, voter, sound := threeNodes(t, nil)
+		c.spread("first")
+		c.isolate(old, true)
+		for range 10 {
+			old.group.instance().raft.Barrier(0)
+		}
+		c.writeWithout(old, "later", "1")
+		c.awaitValue(voter, "later", "1")
+		c.awaitValue(sound, "later", "1")
+		old.group.supervisor.pause() // it keeps its log
+		c.isolate(old, false)
+		applied := voter.group.mark()
+		if voter.watermarks.mayVoteFor(old.ID(), applied.Index-1, 900) || voter.watermarks.mayVoteFor(old.ID(), applied.Index+5, 900) {
+			t.Error("a higher term wins the vote, and nobody could follow that leader")
+		}
+		if !voter.watermarks.mayVoteFor(sound.ID(), applied.Index+5, 900) {
+			t.Error("a candidate with all applied entries gets no vote")
+		}
+	})
+}

@@ -16,7 +16,8 @@
 //   old-quarantine   A superseded watermark quarantines no node of the majority. An entry is
 //                    superseded once a majority has applied another history up to a later time.
 //   old-leader       That majority elects no node whose own watermark is superseded, and is ahead
-//                    of theirs by term and index.
+//                    of theirs by term and index. Nor one whose log ends with a superseded entry of
+//                    a higher term than theirs.
 //
 // An election, a survey and an exchange of watermarks are one step each. A follower copies the
 // whole log. Watermarks are saved as soon as they are heard. The voters never change, so a node
@@ -53,6 +54,7 @@ mtype = {
 	tell_chosen,      // a survey tells the chosen node if its log differs
 	ignore_abandoned, // a node ignores the watermarks of an abandoned history
 	refuse_abandoned, // Meet fails if the own watermark of either node is abandoned
+	has_applied,      // a candidate with a higher last term must have the voter's last applied entry
 	same_history,     // a leader overrules another history only if a majority accepts its log
 	strictly_older,   // equal times do not make a watermark abandoned
 	monotonic_time    // the time never falls along one log
@@ -267,16 +269,20 @@ inline learnTerm(n) { d_step {
 #define CAMPAIGNS (entries < ENTRIES && TAKES_PART(me) && (N == 3 || restored))
 #define GRANTS(v) \
 	(v != me && TAKES_PART(v) && disk[v].term <= disk[me].term && LOG_END(me) >= LOG_END(v))
+#define HIGHER_TERM(v) (LOG_END(me) / 8 > LOG_END(v) / 8)
 #ifdef ANY_LOG
 #define OLD_LEADER(v) SUPERSEDED(disk[me].log)
 #else
-#define OLD_LEADER(v) (SUPERSEDED(APPLIED(me)) && rank[APPLIED(me)] > rank[APPLIED(v)])
+#define OLD_LEADER(v) \
+	((SUPERSEDED(APPLIED(me)) && rank[APPLIED(me)] > rank[APPLIED(v)]) || \
+	 (SUPERSEDED(disk[me].log) && HIGHER_TERM(v)))
 #endif
 
-// replicas.MayElect at node v.
+// replicas.MayElect and Group.lacksApplied at node v.
 inline mayElect(v) {
 	WHEN(!TAKES_PART(v)) set = 0 END;
 	WHEN(LOG_END(me) < readmitFloor[v] && ON(floor)) set = 0 END;
+	WHEN(HIGHER_TERM(v) && !HAS(prefix[disk[me].log], APPLIED(v)) && ON(has_applied)) set = 0 END;
 #ifdef TIMELY
 	WHEN(HAS(justStarted, v) && ON(later_logs))
 		for (i : 0 .. N - 1) { WHEN(TAKES_PART(i) && LOG_END(i) > LOG_END(me)) set = 0 END }
