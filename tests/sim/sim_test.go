@@ -75,6 +75,7 @@ var keptSeeds = map[string]uint64{
 	"a follower's hang delays the end of a lease":       report.Broad + 895224859695,
 	"disks become slow during a rotation":               328,
 	"a closed watch stays in memory":                    861,
+	"slow disks delay the return of a job":              143922116024,
 }
 
 func TestSeedGivesTheSameTrace(t *testing.T) {

@@ -92,8 +92,9 @@ func (w *workers) finish() {
 		return
 	}
 	w.StopProducers()
-	w.await(jobArrives, "the workers get all jobs", w.Drained)
-	w.await(leavesNoRecord, "no job and no record of a delivery is left", w.holdsNoJobs)
+	limit := healTime + w.returnDelay()
+	w.awaitWithin(limit, jobArrives, "the workers get all jobs", w.Drained)
+	w.awaitWithin(limit, leavesNoRecord, "no job and no record of a delivery is left", w.holdsNoJobs)
 	w.Stop()
 	for _, arrivals := range w.Arrivals() {
 		w.judged(jobArrives)
@@ -103,6 +104,16 @@ func (w *workers) finish() {
 			w.object(jobComesOnce, "%s has come again without a cause: %s", arrivals[0].Job, w.describe(arrivals))
 		}
 	}
+}
+
+// returnDelay is the most that slow disks add to the return of a job. docs/queues.md has the factors.
+func (w *world) returnDelay() time.Duration {
+	const sweeps, commitsPerSweep, syncsPerCommit = 12, 2, 2
+	var slowest time.Duration
+	for _, m := range w.machines {
+		slowest = max(slowest, time.Duration(m.drive.slow.Load()))
+	}
+	return sweeps * commitsPerSweep * syncsPerCommit * slowest
 }
 
 func (w *workers) describe(arrivals []workload.Arrival) string {
