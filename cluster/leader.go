@@ -169,9 +169,9 @@ func (s *raftInstance) transfer(ctx context.Context, id string) error {
 	if replaced() { // another election would only cost the new leader its place
 		return nil
 	}
+	s.rounds.ReleaseVoters(ctx, term) // waits for the farthest voter, so it is no part of takeOverTime
 	ctx, cancel := context.WithTimeout(ctx, g.pace.takeOverTime(g.speeds(), to))
 	defer cancel()
-	s.rounds.ReleaseVoters(ctx, term)
 	answer := make(chan error, 1)
 	go func() { // ends with the request
 		header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(s.group.nodeID), Addr: []byte(s.group.nodeID)}

@@ -74,6 +74,24 @@ func TestDistantNodesNameTheirLeader(t *testing.T) {
 	})
 }
 
+// The leader first ends the read lease at all voters. If it then gives its successor too little
+// time, it resumes its writes, and the successor loses the election.
+func TestHandOverWithReadLeasesSucceedsBesideADistantVoter(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, func(cfg *Config) { cfg.ReadLease = true }, func(r *rack) {
+		roles := r.roles()
+		leader, near, far := roles[0], roles[1], roles[2]
+		r.moveApart(80 * time.Millisecond)
+		r.net.Delay(leader.ip, far.ip, 150*time.Millisecond)
+		r.net.Delay(far.ip, leader.ip, 150*time.Millisecond)
+		time.Sleep(5 * time.Second)
+		if err := leader.node().Group().Transfer(r.t.Context(), near.node().ID()); err != nil {
+			r.t.Fatal(err)
+		}
+		r.await("the successor leads", near.node().Group().IsLeader)
+	})
+}
+
 func TestSubscriberOfADistantNodeOutlivesAnOutage(t *testing.T) {
 	t.Parallel()
 	withHolding(t, func(h *holding) {
