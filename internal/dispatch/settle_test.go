@@ -30,6 +30,23 @@ func TestRefusalWhoseNumberStaysOpenAsksForTheSameAgain(t *testing.T) {
 	}
 }
 
+func TestCommandWithOnceGetsNoEarlyTRYAGAINWhenAnAnswerOfTheLeaderIsLost(t *testing.T) {
+	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+		lost := false
+		f.refuse = func(call command.Call) *command.Reply {
+			if call.Spec != once {
+				return new(command.Err("ERR not applied: beyond a limit"))
+			}
+			if !lost {
+				lost = true
+				return new(command.Unknown("the connection to the leader broke"))
+			}
+			return new(command.Nil())
+		}
+		connect(t, d).ask("ONCE a 1 INCR n", "(error) ERR not applied: beyond a limit")
+	})
+}
+
 func TestWaitWithOnceEndsOnTimeDuringAPause(t *testing.T) {
 	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
 		f.refuse = func(command.Call) *command.Reply { return new(command.Nil()) } // the fake keeps no receipts
