@@ -76,6 +76,7 @@ var keptSeeds = map[string]uint64{
 	"disks become slow during a rotation":               328,
 	"a closed watch stays in memory":                    861,
 	"slow disks delay the return of a job":              143922116024,
+	"a lost answer ends the hold of ONCE early":         5173,
 }
 
 func TestSeedGivesTheSameTrace(t *testing.T) {

@@ -93,8 +93,8 @@ const (
 // have too few by chance.
 var seldomJudges = []string{
 	"SDK fails over", "calm elects nobody", "follower keeps up", "new cluster", "outlives a zone", "overload slows nobody else",
-	"preferred zone leads", "promise kept", "slow disks elect", "slow leader hands over", "unknown is final", "votes spread", "writes go on",
-	"another history", "declared restore",
+	"preferred zone leads", "promise kept", "slow disks elect", "slow leader hands over", "stops in time", "unknown is final",
+	"votes spread", "writes go on", "another history", "declared restore",
 }
 
 // demanded returns how many cases a judge must have judged by now.

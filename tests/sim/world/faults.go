@@ -117,6 +117,8 @@ var focusedFaults = []fault{
 	{name: "quota refuses all writes", voters: 3, sick: true, strike: exceedQuota},
 	{name: "slow start", silent: true, needsExact: true, strike: slowStart},
 	{name: "declared restore", voters: 3, spreads: true, strike: spoil(restoreDeclared, nil)},
+	shutdown,
+	shutdownEverywhere,
 }
 
 func faultNamed(name string) fault {

@@ -49,6 +49,7 @@ const (
 	doubtExplained    = "the model explained writes of unknown outcome"
 	refusedAtLimit    = "a full memory or full disks refused a command"
 	replayedCompacted = "etcd's history was replayed from a compaction"
+	stoppedDegraded   = "a node was shut down in a degraded cluster"
 )
 
 var rareStates = []string{
@@ -56,6 +57,7 @@ var rareStates = []string{
 	votersChanged, longOutage, levelRaised, diedVoting, healed, wasSetBack, holderExcused, historyGone,
 	rotHealed, diedFounding, foundingCut, oldNodeBack, memoryWasFull,
 	flushedPastNode, doubtExplained, refusedAtLimit, replayedCompacted,
+	stoppedDegraded,
 }
 
 // record is what has happened in a run. It is also the writer of the nodes' log.
