@@ -52,6 +52,10 @@ func (p *program) startWorkers() *workers {
 	if !p.plan.redelivers() || !p.hasDeliveries.Load() {
 		return nil
 	}
+	return p.newWorkers()
+}
+
+func (p *program) newWorkers() *workers {
 	o := workload.Options{Addrs: p.addrs(respPort), Dial: p.net.DialContext, Pace: 150 * time.Millisecond}
 	return &workers{p, workload.StartWorkers(strings.ReplaceAll(p.name, " ", "-"), o, rand.New(rand.NewPCG(rand.Uint64(), 0)))}
 }

@@ -82,6 +82,19 @@ func (p *plan) narrow() {
 	}
 }
 
+// chooseChanges lets the operator change the cluster's size and settings.
+func (p *plan) chooseChanges() {
+	run := turns(p.seed)
+	if run.of(scaling.name, 6) && p.mayScale() {
+		p.commands = append(p.commands, scaling)
+	}
+	period := uint64(10)
+	if p.upgrade { // few plans have one
+		period = 3
+	}
+	p.trials.rollout = p.mayRollOut() && run.of("rollout of a setting", period)
+}
+
 func (p *plan) setVoters(n int) {
 	p.voters, p.standbys = n, min(p.standbys, mostMachines-n-p.replicas)
 	p.layout = newLayout(p.seed, p.voters+p.standbys+p.replicas)

@@ -71,6 +71,7 @@ type settings struct {
 	founders, maxLevel int
 	join               []string
 	secret             string
+	redeliver          bool
 	shipped            bool // the sizes of the log and --leader-wait are not those of the plan
 }
 
@@ -82,6 +83,7 @@ func newMachine(w *world, index int) *machine {
 	if w.plan.upgrade {
 		m.settings.maxLevel--
 	}
+	m.settings.redeliver = w.plan.redelivers() && !w.plan.trials.rollout
 	w.net.Name(m.hostName(), m.addr)
 	m.holds.Store(1) // until the operator starts it
 	m.ahead.Store(int64(upTo(200 * time.Millisecond)))
@@ -180,7 +182,7 @@ func (p *process) configLocked() server.Config {
 	if p.settings.shipped {
 		cfg.Limits.SnapshotBytes, cfg.Limits.TrailingBytes, cfg.Engine.SegmentBytes, cfg.LeaderWait = 0, 0, 8<<20, shippedLeaderWait
 	}
-	if plan.redelivers() {
+	if p.settings.redeliver {
 		*server.RedeliverOf(&cfg) = must(redeliver.ParsePatterns(workload.ProtectedQueues))
 	}
 	if plan.hostNames {
@@ -220,7 +222,7 @@ func (p *process) main(cfg server.Config) {
 		if err = s.Wait(p.ctx); err == nil {
 			p.stopping.Store(p.store())
 			p.server.Store(nil)
-			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+			ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 			defer cancel()
 			err = s.Stop(ctx)
 			p.stopped.Store(err == nil)

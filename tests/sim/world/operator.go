@@ -253,20 +253,25 @@ func (w *world) restartAll() bool {
 		if poll(20*time.Second, w.allReady) != nil {
 			return false
 		}
-		w.note("", "OPERATOR restart %s", m.name)
-		m.locked(func() { m.settings.maxLevel = keyspace.KnownLevel })
-		if w.plan.voters == 1 {
-			time.AfterFunc(3*time.Second, m.mark(fault{mild: true})) // nobody can stand in
-		}
-		if p := m.process.Load(); p != nil {
-			p.stop()
-		}
-		time.Sleep(time.Second)
+		m.restartUpgraded()
 	}
 	if w.plan.upgrade && poll(20*time.Second, w.allReady) == nil {
 		w.send(w.anyMachine(), "RAFTCASK", "FINALIZE") // after a fault, the next restart tries again
 	}
 	return true
+}
+
+// restartUpgraded stops the node gracefully. It starts again with the highest feature level.
+func (m *machine) restartUpgraded() {
+	m.w.note("", "OPERATOR restart %s", m.name)
+	m.locked(func() { m.settings.maxLevel = keyspace.KnownLevel })
+	if m.w.plan.voters == 1 {
+		time.AfterFunc(3*time.Second, m.mark(fault{mild: true})) // nobody can stand in
+	}
+	if p := m.process.Load(); p != nil {
+		p.stop()
+	}
+	time.Sleep(time.Second)
 }
 
 // takeOut lets a command remove a node. Later the node comes back with an empty directory.

@@ -51,6 +51,7 @@ func newPlan(seed uint64) plan {
 	p := broadPlan(seed % report.Broad)
 	if p.focus = focusOf(seed); p.focus != broad {
 		p.narrow()
+		p.chooseChanges()
 	}
 	p.complete()
 	return p

@@ -50,6 +50,8 @@ const (
 	refusedAtLimit    = "a full memory or full disks refused a command"
 	replayedCompacted = "etcd's history was replayed from a compaction"
 	stoppedDegraded   = "a node was shut down in a degraded cluster"
+	grewFromOne       = "a single node with data grew into a cluster"
+	rolledOut         = "--redeliver was switched on beside busy workers"
 )
 
 var rareStates = []string{
@@ -57,7 +59,7 @@ var rareStates = []string{
 	votersChanged, longOutage, levelRaised, diedVoting, healed, wasSetBack, holderExcused, historyGone,
 	rotHealed, diedFounding, foundingCut, oldNodeBack, memoryWasFull,
 	flushedPastNode, doubtExplained, refusedAtLimit, replayedCompacted,
-	stoppedDegraded,
+	stoppedDegraded, grewFromOne, rolledOut,
 }
 
 // record is what has happened in a run. It is also the writer of the nodes' log.

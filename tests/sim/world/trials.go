@@ -2,7 +2,8 @@ package world
 
 // Amid faults, the witnesses excuse much. A trial is a phase before the faults in which only one
 // thing goes wrong, so its judges can ask for more: slow disks (slowdisks.go), a leader that half
-// fails (halffailures.go), overload (overload.go), and the removal of a node (deliveries.go).
+// fails (halffailures.go), overload (overload.go), the removal of a node (deliveries.go), and a
+// rolling restart that changes a setting (rollout.go).
 
 import (
 	"context"
@@ -30,6 +31,7 @@ type trials struct {
 	slowFollower bool
 	preferZone   bool
 	removal      bool
+	rollout      bool
 	slowDisks    slowness
 }
 
@@ -60,13 +62,13 @@ func (t trials) only(turn uint64) trials {
 }
 
 func (t trials) String() string {
-	return fmt.Sprintf("slow disks %v, half failure %q, bulk writers %t, slow follower %t, removal %t",
-		t.slowDisks.sync, t.halfFailure, t.bulk, t.slowFollower, t.removal)
+	return fmt.Sprintf("slow disks %v, half failure %q, bulk writers %t, slow follower %t, removal %t, rollout %t",
+		t.slowDisks.sync, t.halfFailure, t.bulk, t.slowFollower, t.removal, t.rollout)
 }
 
 // runTrials reports whether the run can go on.
 func (w *world) runTrials() bool {
-	return w.slowDisks() && w.failHalf() && w.overload() && w.removeBusyNode() && w.preferZone()
+	return w.rollOutRedelivery() && w.slowDisks() && w.failHalf() && w.overload() && w.removeBusyNode() && w.preferZone()
 }
 
 // trial has the clients of a trial.
