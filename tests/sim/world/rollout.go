@@ -30,6 +30,9 @@ func (w *world) rollOutRedelivery() bool {
 	for _, m := range w.machines {
 		time.Sleep(upTo(4 * time.Second))
 		m.locked(func() { m.settings.redeliver = true })
+		if p := m.process.Load(); p != nil {
+			go p.awaitExit(false)
+		}
 		m.restartUpgraded()
 		if !w.await(comesBack, "all nodes are ready during the rollout", w.allReady) {
 			return false
