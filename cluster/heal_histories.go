@@ -3,6 +3,8 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"math"
+	"slices"
 	"time"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
@@ -49,9 +51,17 @@ func (g *Group) lacksApplied(candidate string, last datadir.Mark) bool {
 	return err == nil && a.Point.Term != 0 && a.Point.Term != applied.Term
 }
 
-// resolveFork finds out who must give way. If a majority follows this node, the other one must: it
-// runs from a copy that knows too few voters. A node without a leader asks the voters
-// (resolveDivergence).
+// isAbandoned reports whether this node may ignore what another one remembers of it. It may not if
+// that history has gone on until later than its own: then it has a majority too.
+func (g *Group) isAbandoned(remembered, tellersOwn watermark.Entry) bool {
+	own := g.watermark()
+	goesOn := tellersOwn.Time > own.Time && tellersOwn.Max(remembered) == tellersOwn
+	return own.Abandons(remembered) && !goesOn
+}
+
+// resolveFork finds out who must give way. A node without a leader asks the voters
+// (resolveDivergence). Both histories can have a leader only if one of them runs from copies that
+// have missed a change of the voters, and that one must give way.
 func (n *Node) resolveFork(ctx context.Context) {
 	g, f := n.group, n.watermarks.fork.Swap(nil)
 	if f == nil {
@@ -67,11 +77,39 @@ func (n *Node) resolveFork(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout+g.Slack())
 	defer cancel()
+	missed, err := g.missedNewVoters(ctx, f.node)
+	if err != nil {
+		return // its next watermarks lead here again
+	}
+	if missed {
+		g.quarantine.noteRollback(math.MaxUint64, datadir.NameOf(f.node)+" has another history, in which the voters have changed", []string{f.node})
+		return
+	}
 	// A confirmation round compares only terms, and both histories may use the same one.
 	if err := s.barrier(ctx); err == nil {
 		req := outdatedRequest{ClusterID: n.ClusterID(), Reason: "it has gone on without entries that the cluster has committed"}
-		_, _ = ask(ctx, n.send, f.node, req) // its next watermarks lead here again
+		_, _ = ask(ctx, n.send, f.node, req) // tried again likewise
 	}
+}
+
+// missedNewVoters reports whether another node's log has this node's latest configuration, and other
+// voters after it.
+func (g *Group) missedNewVoters(ctx context.Context, id string) (bool, error) {
+	members, index, err := g.logs.LastConfiguration(g.AppliedIndex())
+	if err != nil {
+		return false, err
+	}
+	compared, err := ask(ctx, g.send, id, compareRequest{Index: index})
+	if err != nil {
+		return false, err
+	}
+	theirs, err := ask(ctx, g.send, id, logRequest{})
+	if err != nil || theirs.Log == nil {
+		return false, err
+	}
+	voters, _ := votersOf(members.Servers, "")
+	same, known := g.logs.Point(index).Compare(compared.Point)
+	return known && same && !slices.Equal(voters, theirs.Log.Voters), nil
 }
 
 // stampTerm logs the time soon after an outage or a start, unless a write does so first.

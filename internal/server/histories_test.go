@@ -2,6 +2,7 @@ package server
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -112,37 +113,66 @@ func TestTwoHistoriesWithoutAMajorityAskForAPerson(t *testing.T) {
 	})
 }
 
-// The copies know three voters of five, so they take themselves for a majority.
+// The copies know too few voters, so they take themselves for a majority. Each start raises their term.
 func TestCopiesFromBeforeTheClusterGrewStopWhenTheyMeetIt(t *testing.T) {
 	t.Parallel()
-	withRack(t, 3, nil, func(r *rack) {
-		snapshots := []*simdisk.Mem{r.machines[0].disk.KillClone(), r.machines[1].disk.KillClone()}
-		r.add()
-		r.add()
-		r.kill(r.machines...)
-		for _, m := range r.machines {
-			m.change = func(cfg *Config) { cfg.BootstrapExpect, cfg.Voters = 0, 5 }
+	for _, c := range []struct {
+		voters, starts    int
+		clusterWritesLast bool
+	}{{1, 3, true}, {3, 1, false}, {3, 1, true}, {3, 4, true}} {
+		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
+			withRack(t, c.voters, nil, func(r *rack) {
+				copies, others, reconnect := r.growAndCutOffCopies()
+				for range c.starts {
+					r.kill(copies...)
+					r.start(copies...)
+					r.await("the copies serve", func() bool { return copies[0].do("SET split 1") == "+OK" })
+					time.Sleep(time.Second)
+				}
+				writes := func() bool { return others[0].do("SET order paid") == "+OK" }
+				if c.clusterWritesLast {
+					r.await("the cluster writes", writes)
+				}
+				reconnect()
+				time.Sleep(20 * time.Second)
+				r.await("the cluster goes on", writes)
+				if slices.ContainsFunc(copies, (*rackMachine).ready) {
+					r.t.Error("the copies still serve")
+				}
+			})
+		})
+	}
+}
+
+// growAndCutOffCopies adds two voters. Then it stops a majority of the first ones, sets them back,
+// and cuts them off.
+func (r *rack) growAndCutOffCopies() (copies, others []*rackMachine, reconnect func()) {
+	var snapshots []*simdisk.Mem
+	for _, m := range r.machines[:len(r.machines)/2+1] {
+		snapshots = append(snapshots, m.disk.KillClone())
+	}
+	r.add()
+	r.add()
+	r.kill(r.machines...)
+	for _, m := range r.machines {
+		m.change = func(cfg *Config) { cfg.BootstrapExpect, cfg.Voters = 0, len(r.machines) }
+	}
+	r.start(r.machines...)
+	r.awaitWhole()
+	r.work()
+	copies, others = r.machines[:len(snapshots)], r.machines[len(snapshots):]
+	r.kill(copies...)
+	r.work()
+	var heals []func()
+	for i, m := range copies {
+		m.disk = snapshots[i]
+		for _, other := range others {
+			heals = append(heals, r.net.Cut(m.ip, other.ip), r.net.Cut(other.ip, m.ip))
 		}
-		r.start(r.machines...)
-		r.awaitWhole()
-		restored, others := r.machines[:2], r.machines[2:]
-		r.kill(restored...)
-		r.work()
-		var heals []func()
-		for i, m := range restored {
-			m.disk = snapshots[i]
-			for _, other := range others {
-				heals = append(heals, r.net.Cut(m.ip, other.ip), r.net.Cut(other.ip, m.ip))
-			}
-		}
-		r.start(restored...)
-		r.await("the copies serve", func() bool { return restored[0].do("INCR split") == ":1" })
+	}
+	return copies, others, func() {
 		for _, heal := range heals {
 			heal()
 		}
-		for _, m := range restored {
-			r.awaitDisk(others[0], m, "last copy")
-		}
-		r.set("later", "1")
-	})
+	}
 }
