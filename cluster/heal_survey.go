@@ -74,7 +74,8 @@ func (g *Group) reportLog() *logReport {
 func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
 	declared := n.group != nil && n.group.quarantine.declared()
 	if declared { // first, so that others has the nodes at all seeds that answer
-		c.SilentSeeds = n.gossip.Silent(n.cfg.Join)
+		listed, _ := n.gossip.SilentInLists(ctx, n.cfg.Join) // Silent has the names that cannot be resolved
+		c.SilentSeeds = append(n.gossip.Silent(n.cfg.Join), listed...)
 		c.Listens = len(n.others()) == 0 && time.Since(n.opened) < listenTime
 	}
 	answers, ids := map[string]*logAnswer{}, n.others()
@@ -125,6 +126,7 @@ func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
 			disk = a.Disk
 		}
 		m := describe(n.addrs, id, answered, disk)
+		m.Replaced = m.Replaced || (!answered && datadir.NameOf(id) == datadir.NameOf(n.ID()))
 		m.Voter = slices.Contains(best.Voters, id)
 		if answered && a.Log != nil {
 			m.Manual, m.Votes = a.Log.Manual, !a.Log.Pardoned && (m.Fault == "" || m.Fault == datadir.Damaged)

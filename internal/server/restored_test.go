@@ -85,3 +85,20 @@ func TestDeclaredSnapshotFromBeforeTheClusterGrewWaitsForItsSeeds(t *testing.T) 
 		r.mustHave("order", "paid")
 	})
 }
+
+// The node's later directory is lost, and may have had the only copy of a write.
+func TestSnapshotFromBeforeAHealingDoesNotWaitForItsOwnNode(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, nil, func(r *rack) {
+		second, third := r.machines[1], r.machines[2]
+		snapshot := third.disk.KillClone()
+		third.restore(snapshot.KillClone())
+		third.start()
+		r.awaitWhole()
+		r.work()
+		second.restore(second.disk.KillClone())
+		third.restore(snapshot)
+		r.start(second, third)
+		r.awaitDisk(third, third, "they may lack writes of n3")
+	})
+}
