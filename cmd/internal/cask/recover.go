@@ -213,8 +213,9 @@ func (r *recoveryResult) WriteText(w io.Writer) error {
 		say("not used  %s: node %s, log to entry %d (term %d)", o.Dir, o.NodeID, o.Last, o.LastTerm)
 	}
 	say("")
-	if c.Sidelined || slices.ContainsFunc(r.Others, func(o *datadir.Recovery) bool { return o.Sidelined }) {
-		say("Directories were set back. Lost: every write after entry %d, and writes that an unused directory has in another history. Keep those directories.", c.Last)
+	setBack := c.Sidelined || slices.ContainsFunc(r.Others, func(o *datadir.Recovery) bool { return o.Sidelined })
+	if setBack {
+		say("Directories were set back. Lost: every write after entry %d. Keep the other directories.", c.Last)
 	}
 	if len(r.Lost) > 0 {
 		say("Lost: every write after entry %d that only %s had, acknowledged ones among them.", c.Last, strings.Join(r.Lost, ", "))
@@ -235,6 +236,9 @@ func (r *recoveryResult) WriteText(w io.Writer) error {
 		say("Nothing was changed. Next:")
 		if len(r.Lost) > 0 {
 			say("- If the directory of %s survived after all, copy it here and name it too: it may have later writes.", strings.Join(r.Lost, " or "))
+		}
+		if len(r.Lost) == 0 && setBack {
+			say("- No voter is lost. Start all nodes first: they need a recovery only if their status asks for it.")
 		}
 		say("- Make sure that the lost nodes stay lost.")
 		say("- Repeat the command with --yes.")

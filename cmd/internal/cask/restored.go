@@ -19,7 +19,8 @@ func newMarkRestored() *cobra.Command {
 	return newCommand("mark-restored DIR", "Declare that a node's directory comes from a volume snapshot or a copy",
 		`Declare that the data directory of a stopped node comes from a volume snapshot or a
 copy. Run it for each restored directory, before its node starts. The nodes may then
-start in any order.
+start in any order. Give them all current members in --join: a snapshot does not know
+the members that joined later.
 
 A marked node neither votes nor serves with its old data. If the other nodes have a
 leader, it copies their data. Otherwise it waits until all members answer, and the
@@ -73,6 +74,7 @@ func markRestored(on *cli.Computer, dir string) (r marked, err error) {
 
 func (m marked) WriteText(w io.Writer) error {
 	_, err := fmt.Fprintf(w, "marked %s (node %s) as restored\n"+
-		"Mark every other restored directory, and start the nodes in any order. \"raftcask cluster status\" says whom they wait for.\n", m.Dir, m.NodeID)
+		"Mark every other restored directory, and start the nodes in any order, with all current members in --join:\n"+
+		"a snapshot does not know those that joined later. \"raftcask cluster status\" says whom they wait for.\n", m.Dir, m.NodeID)
 	return err
 }

@@ -42,6 +42,9 @@ func (e *exam) members() string {
 		}
 		switch {
 		case n.Role == cluster.RoleUnreachable && slices.ContainsFunc(e.nodes, heals): // its successor has the finding
+		case n.Role == cluster.RoleUnreachable && e.Leader == "":
+			e.add(Action, n.ID, cmp.Or(n.Problem, "does not answer")+"; not checked further",
+				`Start the node, or mend the network to its peer port. If it is lost for good, and the others elect no leader, see "raftcask recover --help".`)
 		case n.Role == cluster.RoleUnreachable:
 			e.add(Action, n.ID, cmp.Or(n.Problem, "does not answer")+"; not checked further",
 				`Start the node, or mend the network to its peer port. If it is lost for good, start a new one with --join, and run "raftcask cluster replace OLD NEW".`)
