@@ -98,7 +98,10 @@ func (w *world) endWithRollback() {
 
 // takeSnapshots also lets the leader change and the lock be taken afterwards, and stops all nodes.
 func (r *rollback) takeSnapshots() error {
-	leader := r.awaitRest("a rollback")
+	leader := r.leader()
+	if r.plan.voters > 1 { // otherwise no vote can move
+		leader = r.awaitRest("a rollback")
+	}
 	if leader == nil {
 		return errExcused
 	}
