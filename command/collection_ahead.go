@@ -1,7 +1,7 @@
 package command
 
 // Queues such as BullMQ pop an id in a script, and then read the job under a key that contains the
-// id. The rehearsals of all workers see the same id, so the proposer would wait for each job of a
+// id. The dry runs of all workers see the same id, so the proposer would wait for each job of a
 // cold backlog. Instead, the disk reads the same records for the ids that follow in the queue. A
 // wrong guess changes no reply.
 
@@ -49,7 +49,7 @@ func (c *collection) notePop(id []byte, count int, backward bool) {
 		return
 	}
 	disk := (*nodes)(c).ColdDisk()
-	if disk == nil || (*nodes)(c).Rehearsed() {
+	if disk == nil || (*nodes)(c).InDryRun() {
 		return
 	}
 	p := &poppedID{

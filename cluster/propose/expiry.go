@@ -67,7 +67,7 @@ func (p *Proposer) deleteExpired(ctx context.Context, keys [][]byte, ticks tickD
 	for _, key := range keys {
 		size += int64(len(key))
 	}
-	p.rehearseSweep(ctx, len(keys), func(tx *Tx, i int) {
+	p.prefetchSweep(ctx, len(keys), func(tx *Tx, i int) {
 		switch {
 		case keyspace.IsFieldTimer(keys[i]):
 			tx.sweepFields(keys[i], new(fieldsStep/min(i+1, fieldsStep))) // later hashes get what is left

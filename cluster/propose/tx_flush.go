@@ -121,7 +121,7 @@ func (s *stalePass) step(ctx context.Context, p *Proposer) (more bool) {
 			}
 		})
 	}
-	p.rehearseSweep(ctx, len(keys), func(tx *Tx, i int) { tx.Lookup(keys[i]) })
+	p.prefetchSweep(ctx, len(keys), func(tx *Tx, i int) { tx.Lookup(keys[i]) })
 	if len(keys) > 0 && p.Propose(ctx, 1, int64(size), func(tx *Tx, _ int) { tx.removeStale(keys) }) != nil {
 		s.failed = true
 		return false

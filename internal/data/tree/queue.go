@@ -1,6 +1,6 @@
 package tree
 
-// This file lets the disk read what a queue's consumers will take next. Rehearsals cannot find that,
+// This file lets the disk read what a queue's consumers will take next. Dry runs cannot find that,
 // because those of all consumers see the same first item. None of it changes a result.
 
 import (
@@ -50,7 +50,7 @@ func (q Taking) Due(disk Disk, recordBytes int) bool {
 // which the consumers go on, or below which they go on backward.
 func (t *Tree) ReadAhead(q Taking, next func() int) {
 	disk := t.coldDisk()
-	if paged, _ := t.store.(Paged); disk == nil || paged.Rehearsed() {
+	if paged, _ := t.store.(Paged); disk == nil || paged.InDryRun() {
 		return
 	}
 	q.Note(disk, t.id)

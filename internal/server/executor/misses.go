@@ -1,12 +1,12 @@
 package executor
 
-// This file predicts which writes will miss the page cache, so that only those are rehearsed.
+// This file predicts which writes will miss the page cache, so that only those get a dry run.
 //
 // The engine tells whether the keys that a command names are cached. For most commands that decides.
 // But nobody knows beforehand which nodes of a large collection, or which keys of a script, will be
-// read. Such a command is rehearsed until its class, or its first key, has gone without a miss for a
-// while. If the proposer then meets a miss after all, it takes the command back, and the whole class
-// is rehearsed again.
+// read. Such a command gets dry runs until its class, or its first key, has gone without a miss for
+// a while. If the proposer then meets a miss after all, it takes the command back, and the whole
+// class gets dry runs again.
 
 import (
 	"hash/crc32"
@@ -19,10 +19,10 @@ import (
 )
 
 const (
-	// Rehearsals end after warmStreak of them in a row without a miss, but not within warmTime of one.
+	// Dry runs end after warmStreak of them in a row without a miss, but not within warmTime of one.
 	warmStreak = 8
 	warmTime   = time.Second
-	// After a wait of the proposer, a class is rehearsed for warmTime and penaltyFactor times as long
+	// After a wait of the proposer, a class gets dry runs for warmTime and penaltyFactor times as long
 	// as the wait. So wrong predictions take only a small share of the proposer's time.
 	penaltyFactor = 20
 	maxPenalty    = 30 * time.Second
@@ -48,11 +48,11 @@ type classHistory struct {
 
 type keyHistory struct {
 	hash uint64
-	idle int // rehearsals of other keys since this one was used
+	idle int // dry runs of other keys since this one was used
 	streak
 }
 
-// streak counts rehearsals since the last miss.
+// streak counts dry runs since the last miss.
 type streak struct {
 	hits   int
 	warmAt time.Duration
@@ -109,7 +109,7 @@ func footprintOf(disk txenv.ReadDisk, call *command.Call) footprint {
 	return f
 }
 
-// mayMiss reports whether a rehearsal is worth its cost.
+// mayMiss reports whether a dry run is worth its cost.
 func (h *missHistory) mayMiss(f footprint) bool {
 	if f.uncached && !f.script {
 		return true
@@ -130,9 +130,9 @@ func (h *missHistory) mayMiss(f footprint) bool {
 	}
 }
 
-// noteRehearsal learns from a rehearsed command.
-func (h *missHistory) noteRehearsal(f footprint, missed bool) {
-	if f.uncached && !f.script { // it is rehearsed in any case
+// noteDryRun learns from a command's dry run.
+func (h *missHistory) noteDryRun(f footprint, missed bool) {
+	if f.uncached && !f.script { // it gets a dry run in any case
 		return
 	}
 	now := time.Since(h.began)
@@ -144,7 +144,7 @@ func (h *missHistory) noteRehearsal(f footprint, missed bool) {
 	case f.indirect:
 		class.cached.note(missed, now)
 		h.keys[f.key%missSlots].noteKey(f.key, missed, now)
-	case missed: // only a penalty has had it rehearsed
+	case missed: // only a penalty has caused the dry run
 		class.penaltyEnd = max(class.penaltyEnd, now+warmTime)
 	}
 }

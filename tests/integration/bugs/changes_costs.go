@@ -11,7 +11,7 @@ var costChanges = []change{
 	}},
 	// A dry run fetches a value that an earlier command of its pipeline replaces.
 	{"costs-overwrites-read-old-values", costs + "session:_SET_and_EXPIRE", `reads is`, edits{
-		{"cluster/propose/tx_rehearsal.go", `if !r.missed && i+1 < r.plan.N {`, `if false {`},
+		{"cluster/propose/tx_dryrun.go", `if !r.missed && i+1 < r.plan.N {`, `if false {`},
 	}},
 	// Anybody's miss gives all writes a dry run.
 	{"costs-warm-writes-run-twice", costs + "rate_limit:_script", `beside: evals is`, edits{

@@ -239,8 +239,8 @@ func (d *disaster) intoEmptyDir(way string, j job) founding {
 // founder runs.
 func (d *disaster) found(f founding) error {
 	if rand.IntN(3) > 0 {
-		rehearsal := d.on.afterPowerCut().run(context.Background(), f.job)
-		f.cutAt = max(rehearsal.changes-rand.IntN(1+rehearsal.changes>>rand.IntN(2)), 1) // more often near the end
+		dryRun := d.on.afterPowerCut().run(context.Background(), f.job)
+		f.cutAt = max(dryRun.changes-rand.IntN(1+dryRun.changes>>rand.IntN(2)), 1) // more often near the end
 	}
 	e := d.on.run(context.Background(), f.job)
 	err := e.err()

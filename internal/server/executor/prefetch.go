@@ -1,7 +1,7 @@
 package executor
 
 // This file lets commands wait for the disk together while the store is cold. It only fills the page
-// cache, so no reply depends on it. Package propose says how a rehearsal works.
+// cache, so no reply depends on it. Package propose says how a dry run works.
 
 import (
 	"context"
@@ -17,12 +17,12 @@ import (
 )
 
 const (
-	// So many rehearsals evaluate, and wait for the disk, at the same time. Others wait for a place.
-	runningRehearsals = 8
-	waitingRehearsals = 256
-	// rehearsalMemory is for the results of all rehearsals. In the node's budget, they would count
+	// So many dry runs evaluate, and wait for the disk, at the same time. Others wait for a place.
+	runningDryRuns = 8
+	waitingDryRuns = 256
+	// dryRunMemory is for the results of all dry runs. In the node's budget, they would count
 	// as refusals, and could cause real ones.
-	rehearsalMemory = 16 << 20
+	dryRunMemory = 16 << 20
 	// After coldRunKeys uncached keys, the rest of a run counts as cold. Each costs a system call.
 	coldRunKeys = 4
 	// readsAhead is how many reads of a pipeline wait for the disk together.
@@ -31,27 +31,27 @@ const (
 	wideKeys = 32
 )
 
-// rehearsals is what the rehearsals of a node share.
-type rehearsals struct {
+// dryRuns is what the dry runs of a node share.
+type dryRuns struct {
 	disk func() txenv.ReadDisk // returns nil for the Group of another program
-	// Renewals have places of their own, so that they wait for no other rehearsal.
+	// Renewals have places of their own, so that they wait for no other dry run.
 	ordinary, renewals semaphores
 	misses             missHistory
 	memory             *headroom.Budget
 }
 
-// semaphores are those of a txenv.Rehearsal.
+// semaphores are those of a txenv.DryRun.
 type semaphores struct{ running, waiting chan struct{} }
 
 func newSemaphores() semaphores {
-	return semaphores{make(chan struct{}, runningRehearsals), make(chan struct{}, waitingRehearsals)}
+	return semaphores{make(chan struct{}, runningDryRuns), make(chan struct{}, waitingDryRuns)}
 }
 
-func newRehearsals(group Group) *rehearsals {
-	return &rehearsals{
+func newDryRuns(group Group) *dryRuns {
+	return &dryRuns{
 		disk:     sync.OnceValue(func() txenv.ReadDisk { return diskOf(group.ReadTx()) }),
 		ordinary: newSemaphores(), renewals: newSemaphores(), misses: missHistory{began: time.Now()},
-		memory: headroom.NewBudget(func() int64 { return rehearsalMemory }, nil),
+		memory: headroom.NewBudget(func() int64 { return dryRunMemory }, nil),
 	}
 }
 
@@ -61,7 +61,7 @@ func diskOf(tx command.Tx) txenv.ReadDisk {
 }
 
 // needed reports whether the store is cold. r may be nil.
-func (r *rehearsals) needed() bool {
+func (r *dryRuns) needed() bool {
 	if r == nil {
 		return false
 	}
@@ -69,13 +69,13 @@ func (r *rehearsals) needed() bool {
 	return disk != nil && disk.Cold()
 }
 
-// rehearseWrites reads what runs will need in the proposer. It leaves out the commands that will
+// prefetchWrites reads what runs will need in the proposer. It leaves out the commands that will
 // probably find everything cached.
-func (l local) rehearseWrites(ctx context.Context, deadline time.Time, runs []run) {
-	if !l.rehearsals.needed() {
+func (l local) prefetchWrites(ctx context.Context, deadline time.Time, runs []run) {
+	if !l.dryRuns.needed() {
 		return
 	}
-	history := &l.rehearsals.misses
+	history := &l.dryRuns.misses
 	var parts, doubtful []command.Call
 	var footprints []footprint
 	for k := range runs {
@@ -85,7 +85,7 @@ func (l local) rehearseWrites(ctx context.Context, deadline time.Time, runs []ru
 			for j := range parts {
 				f := footprint{uncached: true}
 				if uncached < coldRunKeys || parts[j].Spec.Script {
-					f = footprintOf(l.rehearsals.disk(), &parts[j])
+					f = footprintOf(l.dryRuns.disk(), &parts[j])
 				}
 				if f.uncached && !f.script {
 					uncached++
@@ -99,7 +99,7 @@ func (l local) rehearseWrites(ctx context.Context, deadline time.Time, runs []ru
 			}
 		}
 	}
-	l.rehearse(ctx, deadline, doubtful, func(i int, missed bool) { history.noteRehearsal(footprints[i], missed) })
+	l.prefetch(ctx, deadline, doubtful, func(i int, missed bool) { history.noteDryRun(footprints[i], missed) })
 }
 
 func (r *run) presumeWarm(i int) {
@@ -115,13 +115,13 @@ func (r *run) learnMisses(tx Tx, i int) (foundCold bool) {
 	if env == nil || env.Waited == 0 && !env.FoundCold {
 		return false
 	}
-	r.rehearsals.misses.noteWait(&r.calls[i], env.Waited)
+	r.dryRuns.misses.noteWait(&r.calls[i], env.Waited)
 	return env.FoundCold
 }
 
 // readAhead comes before read i of a pipeline. It lets the disk read for the following ones too.
 func (l local) readAhead(ctx context.Context, r *reader, calls []command.Call, i int) {
-	if i < r.ahead || !l.rehearsals.needed() {
+	if i < r.ahead || !l.dryRuns.needed() {
 		return
 	}
 	r.ahead = min(i+readsAhead, len(calls))
@@ -137,10 +137,10 @@ func (l local) readAhead(ctx context.Context, r *reader, calls []command.Call, i
 		}
 	}
 	deadline, _ := ctx.Deadline()
-	l.rehearse(ctx, deadline, others, nil)
+	l.prefetch(ctx, deadline, others, nil)
 }
 
-// overlapsItsReads reports whether a rehearsal would save a single read no wait.
+// overlapsItsReads reports whether a dry run would save a single read no wait.
 func overlapsItsReads(call *command.Call) bool {
 	switch call.Spec.Name {
 	case "mget", "consul|get":
@@ -153,10 +153,10 @@ func overlapsItsReads(call *command.Call) bool {
 	return usesOneKey(call.Spec)
 }
 
-// fetchNamed lets the disk read the records that a read names, if it needs no others. A rehearsal
+// fetchNamed lets the disk read the records that a read names, if it needs no others. A dry run
 // would double the cost of such a read, also if nearly all values are cached.
 func (l local) fetchNamed(view ReadTx, call *command.Call) (done bool) {
-	disk := l.rehearsals.disk()
+	disk := l.dryRuns.disk()
 	switch spec := call.Spec; {
 	case readsNoValue(spec), spec.Name == "mget" && len(call.Args) > wideKeys:
 		return true
@@ -208,20 +208,20 @@ func namesItsKeys(s *command.Spec) bool {
 	return s.FirstKey > 0 && !s.Script && !slices.Contains(s.Flags, "movablekeys")
 }
 
-func (l local) rehearse(ctx context.Context, deadline time.Time, calls []command.Call, report func(i int, missed bool)) {
+func (l local) prefetch(ctx context.Context, deadline time.Time, calls []command.Call, report func(i int, missed bool)) {
 	if len(calls) == 0 {
 		return
 	}
-	r := l.rehearsals
+	r := l.dryRuns
 	places := r.ordinary
 	if command.OnlyRenew(calls) {
 		places = r.renewals
 	}
-	r.disk().Rehearse(ctx, txenv.Rehearsal{
+	r.disk().Prefetch(ctx, txenv.DryRun{
 		N: len(calls), Deadline: deadline, Running: places.running, Waiting: places.waiting, Report: report,
 		OneKey: func(i int) bool { return usesOneKey(calls[i].Spec) },
-		Run: func(rehearsed any, i int) {
-			tx, _ := rehearsed.(command.Tx)
+		Run: func(prefetched any, i int) {
+			tx, _ := prefetched.(command.Tx)
 			txenv.Of(tx).Claim.Begin(r.memory)
 			l.observer.note(&calls[i])
 			calls[i].Run(tx, l.scripts)

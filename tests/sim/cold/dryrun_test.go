@@ -29,7 +29,7 @@ func (w *twins) send(call command.Call, exact bool) {
 	t := w.cold.t
 	w.cold.store.evict(0)
 	w.cold.forgetMisses()
-	calls := []command.Call{call, callOf("EXISTS", "k")} // a single read is not rehearsed
+	calls := []command.Call{call, callOf("EXISTS", "k")} // a single read gets no dry run
 	var seen [2]string
 	for i, n := range []*node{w.warm, w.cold} {
 		replies := n.executor.Exec(t.Context(), calls)
@@ -41,7 +41,7 @@ func (w *twins) send(call command.Call, exact bool) {
 			[]uint64{c.Entries.Load(), c.Operations.Load(), c.ExpiredFields.Load(), c.LongCommands.Load(), uint64(n.store.Len())})
 	}
 	if seen[0] != seen[1] {
-		t.Fatalf("%.40q\nwithout a rehearsal: %.600s\nwith one: %.600s", call.Args, seen[0], seen[1])
+		t.Fatalf("%.40q\nwithout a dry run: %.600s\nwith one: %.600s", call.Args, seen[0], seen[1])
 	}
 	if stalls, _ := w.cold.store.waits(); len(stalls) > 0 && exact && call.Spec.Class == command.Write && readsAhead(call) {
 		t.Errorf("%.40q: the proposer has waited for %q", call.Args, stalls)
@@ -102,7 +102,7 @@ func beyondGrammar() [][]string {
 	}
 }
 
-func TestRehearsalsOnlyFillTheCache(t *testing.T) {
+func TestDryRunsOnlyFillTheCache(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		// No executor evaluates these on values.
 		w := &twins{newNode(t, simdisk.NewMem()), newNode(t, simdisk.NewMem()), map[string]bool{"changes": true, "cluster": true, "once": true}}
@@ -137,8 +137,8 @@ func newSource(seed int, groups ...string) *grammar.Source {
 	return grammar.New(rand.New(rand.NewPCG(uint64(seed), 0)), grammar.Options{Prefix: "p/", Databases: []int{0, 1}, Groups: groups, Size: 150, Dump: func(string) string { return "" }})
 }
 
-// TestRehearsalsRunBesideWrites is for the race detector, and for states that never existed.
-func TestRehearsalsRunBesideWrites(t *testing.T) {
+// TestDryRunsOverlapWithWrites is for the race detector, and for states that never existed.
+func TestDryRunsOverlapWithWrites(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		n := newNode(t, simdisk.NewMem())
 		var clients sync.WaitGroup

@@ -6,10 +6,10 @@ import (
 	"github.com/raftcask/raftcask/command"
 )
 
-// rehearse answers a call whose effects and reply will be dropped (txenv.Rehearsal). It runs only
+// dryRun answers a call whose effects and reply will be dropped (txenv.DryRun). It runs only
 // code that is compiled already, and changes neither which scripts are known nor which one counts as
 // running. The transaction drops what is left to Later, such as log lines and statistics.
-func (e *Engine) rehearse(tx command.Tx, call *command.Call) command.Reply {
+func (e *Engine) dryRun(tx command.Tx, call *command.Call) command.Reply {
 	var s *compiled
 	name := call.Spec.Name
 	switch name {
@@ -26,7 +26,7 @@ func (e *Engine) rehearse(tx command.Tx, call *command.Call) command.Reply {
 	return e.eval(tx, s, call, strings.HasSuffix(name, "_ro"))
 }
 
-// spareRunner returns a runner for a rehearsal. The caller puts it back into e.spare.
+// spareRunner returns a runner for a dry run. The caller puts it back into e.spare.
 func (e *Engine) spareRunner() *runner {
 	if in, ok := e.spare.Get().(*runner); ok {
 		return in

@@ -1,9 +1,9 @@
 package propose
 
 // All writes wait while the proposer waits for the disk. So while the store is cold, operations are
-// first rehearsed: they run on their caller's goroutine, and their effects are dropped.
+// first given a dry run: they run on their caller's goroutine, and their effects are dropped.
 //
-// A rehearsal takes a record that is not cached for a missing one, notes its key, and goes on. So
+// A dry run takes a record that is not cached for a missing one, notes its key, and goes on. So
 // one round finds all reads that don't depend on each other. The disk then reads these at the same
 // time, and the operations that may need more run again.
 
@@ -18,21 +18,21 @@ import (
 	"github.com/raftcask/raftcask/internal/data/txenv"
 )
 
-// The limits of one rehearsal. What it has not read, the real operations read themselves. So a disk
+// The limits of one dry run. What it has not read, the real operations read themselves. So a disk
 // that hangs still stops the proposer, and another node takes over.
 const (
-	rehearsalTime       = 1200 * time.Millisecond // with the waits; less than wait.QueueTime
-	rehearsalWork       = 100 * time.Millisecond  // of evaluation, in all rounds
-	rehearsalRecords    = 8192                    // that it waits for
-	rehearsalBytes      = 32 << 20                // of these records
-	rehearsalValueBytes = 2 << 20                 // of all values that an operation reads, and of one that it writes
+	dryRunTime       = 1200 * time.Millisecond // with the waits; less than wait.QueueTime
+	dryRunWork       = 100 * time.Millisecond  // of evaluation, in all rounds
+	dryRunRecords    = 8192                    // that it waits for
+	dryRunBytes      = 32 << 20                // of these records
+	dryRunValueBytes = 2 << 20                 // of all values that an operation reads, and of one that it writes
 )
 
-// rehearsal is the engine of rehearsed operations. It hides the methods by which a transaction
+// dryRun is the engine of a dry run. It hides the methods by which a transaction
 // reports damage, or asks for a feature level.
-type rehearsal struct {
+type dryRun struct {
 	pagedEngine
-	plan txenv.Rehearsal
+	plan txenv.DryRun
 	work time.Duration
 
 	loaded  map[string]bool // the records that were not cached; false for those of this round
@@ -51,21 +51,21 @@ type rehearsal struct {
 	counters Counters
 }
 
-func rehearse(ctx context.Context, store WholeEngine, plan txenv.Rehearsal) {
+func prefetch(ctx context.Context, store WholeEngine, plan txenv.DryRun) {
 	paged, ok := store.(pagedEngine)
 	if !ok {
 		return
 	}
-	limit := rehearsalTime
+	limit := dryRunTime
 	if !plan.Deadline.IsZero() {
 		limit = min(limit, time.Until(plan.Deadline)*3/4)
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	r := &rehearsal{pagedEngine: paged, plan: plan, loaded: map[string]bool{}}
+	r := &dryRun{pagedEngine: paged, plan: plan, loaded: map[string]bool{}}
 	now := store.Now()
-	r.tx = Tx{store: r, overlay: newOverlay(0), entry: &r.entry, counters: &r.counters, now: now, latest: now, maxValue: rehearsalValueBytes}
-	r.tx.holder = txenv.Hold(txenv.Env{Claim: &r.tx.claim, Values: &r.tx, Disk: (*writeDisk)(&r.tx), Rehearsed: true})
+	r.tx = Tx{store: r, overlay: newOverlay(0), entry: &r.entry, counters: &r.counters, now: now, latest: now, maxValue: dryRunValueBytes}
+	r.tx.holder = txenv.Hold(txenv.Env{Claim: &r.tx.claim, Values: &r.tx, Disk: (*writeDisk)(&r.tx), InDryRun: true})
 	r.tx.overlay.nodes.Brief = true
 	open := make([]int, plan.N)
 	for i := range open {
@@ -79,7 +79,7 @@ func rehearse(ctx context.Context, store WholeEngine, plan txenv.Rehearsal) {
 }
 
 // round evaluates operations, and returns those that must run again.
-func (r *rehearsal) round(ctx context.Context, open []int) (again []int) {
+func (r *dryRun) round(ctx context.Context, open []int) (again []int) {
 	select {
 	case r.plan.Running <- struct{}{}:
 	case <-ctx.Done():
@@ -91,7 +91,7 @@ func (r *rehearsal) round(ctx context.Context, open []int) (again []int) {
 		<-r.plan.Running
 	}()
 	for _, i := range open {
-		if r.work+time.Since(began) > rehearsalWork {
+		if r.work+time.Since(began) > dryRunWork {
 			return nil
 		}
 		slow := r.evaluate(i)
@@ -109,10 +109,10 @@ func (r *rehearsal) round(ctx context.Context, open []int) (again []int) {
 }
 
 // evaluate runs an operation as an attempt that is never kept, so nothing of Tx.Later happens.
-func (r *rehearsal) evaluate(i int) (slow bool) {
+func (r *dryRun) evaluate(i int) (slow bool) {
 	tx := &r.tx
 	r.op = i
-	r.missed, r.deep, r.room = false, false, rehearsalValueBytes
+	r.missed, r.deep, r.room = false, false, dryRunValueBytes
 	tx.overlay.begin()
 	tx.beginOp()
 	tx.attempt = attempt{active: true, nextLook: freeSteps}
@@ -129,7 +129,7 @@ func (r *rehearsal) evaluate(i int) (slow bool) {
 	return false
 }
 
-func (r *rehearsal) noteReplaced() {
+func (r *dryRun) noteReplaced() {
 	for i := range r.entry.effects {
 		e := &r.entry.effects[i]
 		if !e.deleted && e.kind != keyspace.String || keyspace.IsNode(e.key) {
@@ -145,8 +145,8 @@ func (r *rehearsal) noteReplaced() {
 }
 
 // load waits for the records that the last round has missed. Nothing can interrupt a read, so its
-// goroutine may outlast the rehearsal. The store's Close waits for the read.
-func (r *rehearsal) load(ctx context.Context) {
+// goroutine may outlast the dry run. The store's Close waits for the read.
+func (r *dryRun) load(ctx context.Context) {
 	keys := r.missing
 	if len(keys) == 0 {
 		return
@@ -172,21 +172,21 @@ func (r *rehearsal) load(ctx context.Context) {
 	}
 }
 
-func (r *rehearsal) Cold() bool { return true }
+func (r *dryRun) Cold() bool { return true }
 
-func (r *rehearsal) Fetch(key []byte) (cached bool) {
+func (r *dryRun) Fetch(key []byte) (cached bool) {
 	_, _, _ = r.ReadCached(key, -1) // it notes a miss
 	return true
 }
 
-func (r *rehearsal) Read(key []byte, maxBytes int) ([]byte, bitcask.Item, error) {
+func (r *dryRun) Read(key []byte, maxBytes int) ([]byte, bitcask.Item, error) {
 	value, it, err := r.ReadCached(key, min(maxBytes, r.room))
 	r.room -= len(value)
 	return value, it, err
 }
 
 // ReadCached returns ErrNotFound for all that cannot be read now.
-func (r *rehearsal) ReadCached(key []byte, maxBytes int) ([]byte, bitcask.Item, error) {
+func (r *dryRun) ReadCached(key []byte, maxBytes int) ([]byte, bitcask.Item, error) {
 	value, it, err := r.pagedEngine.ReadCached(key, maxBytes)
 	if by, replaced := r.replaced[string(key)]; replaced && by < r.op && (err != nil || it.Kind != keyspace.String) {
 		return nil, bitcask.Item{}, bitcask.ErrNotFound
@@ -200,9 +200,9 @@ func (r *rehearsal) ReadCached(key []byte, maxBytes int) ([]byte, bitcask.Item, 
 	return nil, bitcask.Item{}, bitcask.ErrNotFound
 }
 
-func (r *rehearsal) noteMiss(key []byte, it bitcask.Item) {
+func (r *dryRun) noteMiss(key []byte, it bitcask.Item) {
 	loaded, known := r.loaded[string(key)]
-	if loaded || len(r.loaded) == rehearsalRecords || r.bytes > rehearsalBytes {
+	if loaded || len(r.loaded) == dryRunRecords || r.bytes > dryRunBytes {
 		return
 	}
 	if !known {
@@ -216,15 +216,15 @@ func (r *rehearsal) noteMiss(key []byte, it bitcask.Item) {
 	r.deep = r.deep || !ofClient || it.Kind&keyspace.HasNodes != 0
 }
 
-// sweeps is the number of the leader's goroutines that call rehearseSweep.
+// sweeps is the number of the leader's goroutines that call prefetchSweep.
 const sweeps = 4
 
-// rehearseSweep rehearses n operations of the leader's own, if the store is cold.
-func (p *Proposer) rehearseSweep(ctx context.Context, n int, eval func(tx *Tx, i int)) {
+// prefetchSweep does a dry run of n operations of the leader's own, if the store is cold.
+func (p *Proposer) prefetchSweep(ctx context.Context, n int, eval func(tx *Tx, i int)) {
 	if !isCold(p.store) {
 		return
 	}
-	rehearse(ctx, p.store, txenv.Rehearsal{N: n, Running: make(chan struct{}, 1), Waiting: p.sweepsWaiting, Run: func(tx any, i int) {
+	prefetch(ctx, p.store, txenv.DryRun{N: n, Running: make(chan struct{}, 1), Waiting: p.sweepsWaiting, Run: func(tx any, i int) {
 		own, _ := tx.(*Tx)
 		eval(own, i)
 	}})
