@@ -10,7 +10,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/triage"
-	"github.com/raftcask/raftcask/internal/data/wayback"
+	"github.com/raftcask/raftcask/internal/data/downgrade"
 )
 
 // This file has the method answer of each control request, in the order of control_messages.go.
@@ -70,7 +70,7 @@ func (req stateRequest) answer(ctx context.Context, n *Node, _ string, a *stateA
 		if a.Level < n.levels.supported() {
 			a.Upgrade = &id.Upgrade
 		}
-		a.LevelWaits = n.levels.ask(*cmp.Or(req.Need, &wayback.Need{Level: a.Level + 1}))
+		a.LevelWaits = n.levels.ask(*cmp.Or(req.Need, &downgrade.Need{Level: a.Level + 1}))
 		a.Disk, a.NewVolume = n.diskState(), n.cfg.Host.NewVolume
 		if h := id.Healing; h != nil {
 			a.Replaces = h.Replaces

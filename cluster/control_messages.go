@@ -11,7 +11,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/saferaft/disklog"
 	"github.com/raftcask/raftcask/cluster/internal/watermark"
 	"github.com/raftcask/raftcask/fsm"
-	"github.com/raftcask/raftcask/internal/data/wayback"
+	"github.com/raftcask/raftcask/internal/data/downgrade"
 )
 
 // answerHead has the fields that every answer has. It is the whole answer to a request that only
@@ -36,24 +36,24 @@ type (
 	stateRequest struct {
 		Time int64 `json:"time,omitempty"` // if not 0, ask the leader for the time first
 		// Need is the level about which LevelWaits is asked. 0.7 overlooks it, and raises the level anyway.
-		Need *wayback.Need `json:"need,omitempty"`
+		Need *downgrade.Need `json:"need,omitempty"`
 	}
 	stateAnswer struct {
 		answerHead
 		nodeReport
-		Impaired   string           `json:"impaired,omitempty"`   // why the node cannot take part in a write
-		LastIndex  uint64           `json:"last_index,omitempty"` // the last entry that raft has applied
-		Applied    uint64           `json:"applied,omitempty"`    // the same, with what an earlier process has applied
-		Term       uint64           `json:"term,omitempty"`
-		Clocks     clock.Reading    `json:"clocks,omitzero"`
-		Disk       *DiskState       `json:"disk,omitempty"`
-		Replaces   string           `json:"replaces,omitempty"`    // the id whose place a leader has promised to this node
-		NewVolume  bool             `json:"new_volume,omitempty"`  // as in host.Host
-		Level      int              `json:"level,omitempty"`       // as in Status
-		LevelWaits string           `json:"level_waits,omitempty"` // as in Status
-		Promised   int              `json:"promised,omitempty"`    // identity.Format
-		Upgrade    *wayback.Upgrade `json:"upgrade,omitempty"`
-		Sorting    bool             `json:"sorting,omitempty"` // see leader_sorted.go
+		Impaired   string             `json:"impaired,omitempty"`   // why the node cannot take part in a write
+		LastIndex  uint64             `json:"last_index,omitempty"` // the last entry that raft has applied
+		Applied    uint64             `json:"applied,omitempty"`    // the same, with what an earlier process has applied
+		Term       uint64             `json:"term,omitempty"`
+		Clocks     clock.Reading      `json:"clocks,omitzero"`
+		Disk       *DiskState         `json:"disk,omitempty"`
+		Replaces   string             `json:"replaces,omitempty"`    // the id whose place a leader has promised to this node
+		NewVolume  bool               `json:"new_volume,omitempty"`  // as in host.Host
+		Level      int                `json:"level,omitempty"`       // as in Status
+		LevelWaits string             `json:"level_waits,omitempty"` // as in Status
+		Promised   int                `json:"promised,omitempty"`    // identity.Format
+		Upgrade    *downgrade.Upgrade `json:"upgrade,omitempty"`
+		Sorting    bool               `json:"sorting,omitempty"` // see leader_sorted.go
 	}
 
 	// statusRequest asks a node for all that an operator sees of it.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
+	"github.com/raftcask/raftcask/internal/data/downgrade"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/data/wayback"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -113,7 +113,7 @@ func (m *membership) administer(ctx context.Context, req AdminRequest) (AdminRes
 	ctx, cancel := context.WithTimeout(ctx, m.group.AdminTime())
 	defer cancel()
 	result, err := m.carryOut(ctx, req)
-	if err == nil && result.Done && req.Op != AdminTransfer && req.Op != AdminPrefer && req.Op != wayback.Finalize {
+	if err == nil && result.Done && req.Op != AdminTransfer && req.Op != AdminPrefer && req.Op != downgrade.Finalize {
 		if h := m.health(ctx); h != nil {
 			result.Message += "; " + h.String()
 			if zones := criticalZones(h, m.group.zoneOf); zones != nil {
@@ -138,7 +138,7 @@ func (m *membership) carryOut(ctx context.Context, req AdminRequest) (AdminResul
 	if req.Op == AdminPrefer {
 		return m.prefer(ctx, s, req.Zone)
 	}
-	if req.Op == wayback.Finalize {
+	if req.Op == downgrade.Finalize {
 		return m.levels.finalize(ctx, s)
 	}
 	id := ""

@@ -13,13 +13,13 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/internal/data/downgrade"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/data/wayback"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // The feature level says which kinds of records and messages a cluster may use. It is a hidden key,
-// so it has a place in the log, and it never falls. Package wayback says when it may rise. The
+// so it has a place in the log, and it never falls. Package downgrade says when it may rise. The
 // leader raises it in three steps:
 //
 //  1. It asks all members for the highest level that they support, standbys and read replicas too.
@@ -39,11 +39,11 @@ type levels struct {
 	changing *wait.Mutex // membership.changing: no node joins while the level rises
 	wake     wait.Signal // wakes the membership loop, which calls tend
 
-	stray   []byte                       // the stray that noStray found last; changing guards it
-	outlook atomic.Pointer[levelOutlook] // what this node found when it last tried to raise the level
-	need    atomic.Pointer[wayback.Need] // for the next try
-	reached atomic.Int32                 // a level that the cluster is known to have
-	adding  atomic.Bool                  // membership.welcome adds a node, perhaps since an earlier term
+	stray   []byte                         // the stray that noStray found last; changing guards it
+	outlook atomic.Pointer[levelOutlook]   // what this node found when it last tried to raise the level
+	need    atomic.Pointer[downgrade.Need] // for the next try
+	reached atomic.Int32                   // a level that the cluster is known to have
+	adding  atomic.Bool                    // membership.welcome adds a node, perhaps since an earlier term
 }
 
 // Level returns the feature level in this node's data. If the record is damaged, it returns the
@@ -74,16 +74,16 @@ func (l *levels) check() error {
 			"max_level", l.group.cfg.MaxLevel, "level", promised)
 	}
 	supported, inCluster := l.supported(), l.group.clusterID() != ""
-	l.remember(func(u *wayback.Upgrade) { *u = u.Resume(supported, l.group.firstTerm, inCluster) })
+	l.remember(func(u *downgrade.Upgrade) { *u = u.Resume(supported, l.group.firstTerm, inCluster) })
 	return nil
 }
 
 // remember changes this node's record of its upgrade, which it has only while the level waits.
-func (l *levels) remember(change func(u *wayback.Upgrade)) {
+func (l *levels) remember(change func(u *downgrade.Upgrade)) {
 	waits := l.group.Level() < l.supported()
 	err := l.group.identity.Update(func(id *datadir.Identity) error {
 		if change(&id.Upgrade); !waits {
-			id.Upgrade = wayback.Upgrade{}
+			id.Upgrade = downgrade.Upgrade{}
 		}
 		return nil
 	})
@@ -127,19 +127,19 @@ type levelOutlook struct {
 	highest int    // the level that could be reached; present if something stands in the way
 	reason  string // what stands in the way of a higher level than that
 	held    bool   // a member supports only the present level
-	until   int64  // when the way back closes, in ms of the cluster's clock; 0 if there is no such time
+	until   int64  // when the downgrade window closes, in ms of the cluster's clock; 0 if there is no such time
 }
 
-// tend raises the level if this node leads and the way back closes. Only the membership loop calls
-// it.
+// tend raises the level if this node leads and the downgrade window closes. Only the membership
+// loop calls it.
 func (l *levels) tend(ctx context.Context) {
-	need := l.need.Swap(nil) // a command that is refused now must not close the way back later
+	need := l.need.Swap(nil) // a command that is refused now must not close the downgrade window later
 	if s := l.group.instance(); s != nil && l.group.Level() < l.supported() {
 		_ = l.raise(ctx, s, need) // the outlook has the reason
 	}
 	term, now := l.group.term(), l.now()
 	held := l.latest().held
-	l.remember(func(u *wayback.Upgrade) {
+	l.remember(func(u *downgrade.Upgrade) {
 		switch {
 		case held:
 			u.Since = 0
@@ -150,8 +150,9 @@ func (l *levels) tend(ctx context.Context) {
 	})
 }
 
-// raise raises the level as far as all members allow, if the way back closes. need may be nil.
-func (l *levels) raise(ctx context.Context, s *raftInstance, need *wayback.Need) error {
+// raise raises the level as far as all members allow, if the downgrade window closes. need may be
+// nil.
+func (l *levels) raise(ctx context.Context, s *raftInstance, need *downgrade.Need) error {
 	term, ok := s.leading()
 	if !ok {
 		return l.group.notLeader()
@@ -172,16 +173,16 @@ func (l *levels) raise(ctx context.Context, s *raftInstance, need *wayback.Need)
 			"level", l.group.Level(), "because", cause)
 	case err == nil && before.until == 0:
 		l.log.Info("the upgrade can be rolled back: the feature level rises when a command needs it, with \"raftcask cluster finalize\", or at this time",
-			"level", now.present, "until", l.wayBackUntil().Format(time.RFC3339))
+			"level", now.present, "until", l.downgradeUntil().Format(time.RFC3339))
 	case err != nil && ctx.Err() == nil && before.reason != now.reason:
 		l.log.Info("the feature level waits: it can rise once every member answers and supports it", "level", now.present, "reason", err)
 	}
 	return err
 }
 
-// try fills the outlook in. If the way back closes, it takes the three steps and returns why. The
-// caller must hold l.changing.
-func (l *levels) try(ctx context.Context, s *raftInstance, need *wayback.Need, o *levelOutlook) (cause string, err error) {
+// try fills the outlook in. If the downgrade window closes, it takes the three steps and returns
+// why. The caller must hold l.changing.
+func (l *levels) try(ctx context.Context, s *raftInstance, need *downgrade.Need, o *levelOutlook) (cause string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*changeTimeout)
 	defer cancel()
 	if err := s.changing.Acquire(ctx, 1); err != nil { // a change whose caller has given up may still add a node
@@ -196,7 +197,7 @@ func (l *levels) try(ctx context.Context, s *raftInstance, need *wayback.Need, o
 	if err := l.noStray(); err != nil {
 		return "", err
 	}
-	cause, o.until = wayback.Judge(o.present, members, l.group.clock.Now().UnixMilli())
+	cause, o.until = downgrade.Judge(o.present, members, l.group.clock.Now().UnixMilli())
 	if need != nil && o.present < need.Level && need.Level <= o.highest {
 		cause = need.By + " needs it"
 	}
@@ -216,7 +217,7 @@ func (l *levels) try(ctx context.Context, s *raftInstance, need *wayback.Need, o
 
 // survey returns the members, and notes the highest level that all of them support, and who holds
 // the level there.
-func (l *levels) survey(c *census, o *levelOutlook) (members []wayback.Member) {
+func (l *levels) survey(c *census, o *levelOutlook) (members []downgrade.Member) {
 	o.highest = l.supported()
 	for _, server := range c.servers {
 		o.highest = max(o.present, min(o.highest, c.answers[string(server.ID)].MaxLevel))
@@ -232,7 +233,7 @@ func (l *levels) survey(c *census, o *levelOutlook) (members []wayback.Member) {
 			reasons, o.held = append(reasons, holdsLevel(name, a.MaxLevel)), o.held || a.MaxLevel <= o.present
 		}
 		founder := a.Prepared != nil && a.Prepared.ClusterID == a.ClusterID
-		members = append(members, wayback.Member{Upgrade: a.Upgrade, Promised: a.Promised, Founder: founder})
+		members = append(members, downgrade.Member{Upgrade: a.Upgrade, Promised: a.Promised, Founder: founder})
 	}
 	slices.Sort(reasons)
 	o.reason = strings.Join(reasons, "; ")
@@ -243,10 +244,10 @@ func holdsLevel(name string, level int) string {
 	return fmt.Sprintf("%s supports only level %d (an older version, or --max-level)", name, level)
 }
 
-// finalize closes the way back for an operator.
+// finalize closes the downgrade window for an operator.
 func (l *levels) finalize(ctx context.Context, s *raftInstance) (AdminResult, error) {
 	if level := l.group.Level(); level < keyspace.KnownLevel {
-		err := l.raise(ctx, s, &wayback.Need{Level: level + 1, By: `"raftcask cluster finalize"`})
+		err := l.raise(ctx, s, &downgrade.Need{Level: level + 1, By: `"raftcask cluster finalize"`})
 		if l.group.Level() == level && (errors.Is(err, ErrNotLeader) || errors.Is(err, ErrNoLeader)) {
 			return AdminResult{}, err
 		}
@@ -321,9 +322,9 @@ func (l *levels) waitsFor(level int) string {
 	return ""
 }
 
-// wayBackUntil returns the time of day at which this node, if it leads, will raise the level. That
+// downgradeUntil returns the time of day at which this node, if it leads, will raise the level. That
 // is the zero value while something stands in the way.
-func (l *levels) wayBackUntil() time.Time {
+func (l *levels) downgradeUntil() time.Time {
 	until := l.latest().until
 	if until == 0 {
 		return time.Time{}
@@ -333,7 +334,7 @@ func (l *levels) wayBackUntil() time.Time {
 
 // ask returns why this node, if it leads, will not have a level in a moment, or "". If a command
 // needs the level and nothing stands in the way, the level rises.
-func (l *levels) ask(need wayback.Need) (refusal string) {
+func (l *levels) ask(need downgrade.Need) (refusal string) {
 	if l.group.LeaderTerm() == 0 || need.Level <= l.group.Level() {
 		return ""
 	}
@@ -350,7 +351,7 @@ func (l *levels) ask(need wayback.Need) (refusal string) {
 }
 
 // WantLevel reports whether a command that has found the level too low should wait for it.
-func (s awakeStore) WantLevel(need wayback.Need) bool {
+func (s awakeStore) WantLevel(need downgrade.Need) bool {
 	l := s.instance.group.levels.Load()
 	return l != nil && need.Level <= keyspace.KnownLevel && l.ask(need) == ""
 }
@@ -368,12 +369,12 @@ func (l *levels) refusal(supported int) string {
 
 // NeedLevel returns nil if the cluster has reached a feature level. Otherwise the error names the
 // nodes or the key that hold the level back. A new cluster reaches its level within moments, and so
-// does an upgraded one for a command (wayback.For). NeedLevel waits for that until ctx ends.
+// does an upgraded one for a command (downgrade.For). NeedLevel waits for that until ctx ends.
 func (n *Node) NeedLevel(ctx context.Context, level int) error { return n.levels.await(ctx, level) }
 
 func (l *levels) await(ctx context.Context, level int) error {
 	for int(l.reached.Load()) < level {
-		need := wayback.Need{Level: level, By: wayback.By(ctx)}
+		need := downgrade.Need{Level: level, By: downgrade.By(ctx)}
 		a := stateAnswer{Level: l.group.Level()}
 		if leader, _, _, ok := l.group.Leader(); ok && a.Level < level {
 			var err error

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
-	"github.com/raftcask/raftcask/internal/data/wayback"
+	"github.com/raftcask/raftcask/internal/data/downgrade"
 )
 
 // The answer to a welcome is slow. Meanwhile another leader raises the level, and hands back.
@@ -35,7 +35,7 @@ func TestOldNodeDoesNotJoinWhileTheLevelRises(t *testing.T) {
 		<-welcomed
 		began := time.Now()
 		first.must(t, AdminRequest{Op: AdminTransfer, Node: second.id})
-		_, _ = second.Administer(t.Context(), AdminRequest{Op: wayback.Finalize}) // it may be refused
+		_, _ = second.Administer(t.Context(), AdminRequest{Op: downgrade.Finalize}) // it may be refused
 		second.must(t, AdminRequest{Op: AdminTransfer, Node: first.id})
 		if took := time.Since(began); took >= controlTimeout {
 			t.Fatalf("after %v, a real welcome would have timed out", took)

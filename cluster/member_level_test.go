@@ -12,8 +12,8 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
+	"github.com/raftcask/raftcask/internal/data/downgrade"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/data/wayback"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
@@ -51,14 +51,14 @@ func (l *heldLevels) release(c *testCluster) {
 
 // needed returns the context of a command that needs the level.
 func needed(t testing.TB) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(wayback.For(t.Context(), "a test"), time.Second)
+	return context.WithTimeout(downgrade.For(t.Context(), "a test"), time.Second)
 }
 
 // finalize is awaitLevel for a cluster that was upgraded.
 func (c *testCluster) finalize() {
 	c.t.Helper()
 	clustertest.Until(c.t, time.Minute, func() error {
-		_, err := c.leader().Administer(c.t.Context(), AdminRequest{Op: wayback.Finalize})
+		_, err := c.leader().Administer(c.t.Context(), AdminRequest{Op: downgrade.Finalize})
 		return err
 	})
 	c.awaitLevel()
@@ -207,8 +207,8 @@ func TestStrayThatArrivesWithThePromisesIsNotHidden(t *testing.T) {
 }
 
 // TestCrashAtEachStepOfRaisingTheLevel stops all nodes without a handover. Whatever promises they
-// have saved by then, they start again and keep their data. A promise has closed the way back, so
-// the level rises by itself then.
+// have saved by then, they start again and keep their data. A promise has closed the downgrade
+// window, so the level rises by itself then.
 func TestCrashAtEachStepOfRaisingTheLevel(t *testing.T) {
 	t.Parallel()
 	for _, step := range []struct {

@@ -141,7 +141,7 @@ func (n *Node) status() Status {
 		EtcdURL: n.cfg.EtcdURL, Version: n.cfg.Version, ClusterID: id.ClusterID, Restarts: n.group.counters.Restarts.Load(), Insecure: n.cfg.GossipAlsoPlain,
 		Level: n.group.Level(), MaxLevel: n.levels.supported(), LastBackup: lastbackup.Time(n.cfg.Dir),
 	}
-	st.LevelWaits, st.WayBackUntil = n.levels.waitsFor(st.Level+1), n.levels.wayBackUntil()
+	st.LevelWaits, st.WayBackUntil = n.levels.waitsFor(st.Level+1), n.levels.downgradeUntil()
 	st.Memory, st.BackupLagMS = n.group.Memory(), lastbackup.Lag(n.cfg.Dir).Milliseconds()
 	if n.cfg.Vitals != nil {
 		st.Vitals = n.cfg.Vitals()

@@ -1,4 +1,4 @@
-// Command move measures "raftcask import --follow" and the way back beside a program that keeps
+// Command move measures "raftcask import --follow" and "export" beside a program that keeps
 // writing: the lag, the pause at the cut-over, and the command's memory. It also compares the
 // import of an RDB file with that of a running Redis. It needs redis-server.
 //

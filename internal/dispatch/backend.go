@@ -24,7 +24,7 @@ type Backend interface {
 	// Feed returns the feed of the node's log. Only a backend from Adapt has none.
 	Feed() (f *feed.Feed, ok bool)
 	// NeedLevel returns why the cluster has not reached a feature level, or nil if it has. Without a
-	// leader it waits until ctx ends. For a command (wayback.For), it raises the level if it can.
+	// leader it waits until ctx ends. For a command (downgrade.For), it raises the level if it can.
 	NeedLevel(ctx context.Context, level int) error
 	// LeaderTerm returns the term of a leader that has had a majority since the call began. It
 	// waits a few seconds for one at most, and then returns 0.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/downgrade"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/data/wayback"
 	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
 )
 
@@ -77,7 +77,7 @@ func (d *Dispatcher) protectsQueues(ctx context.Context) (protects, known bool) 
 	}
 	ctx, cancel := context.WithTimeout(ctx, levelWait+d.slack())
 	defer cancel()
-	err := d.backend.NeedLevel(wayback.For(ctx, "--redeliver"), keyspace.LevelDeliveries)
+	err := d.backend.NeedLevel(downgrade.For(ctx, "--redeliver"), keyspace.LevelDeliveries)
 	if err == nil || ctx.Err() != nil {
 		return err == nil, err == nil
 	}

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/data/downgrade"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/data/wayback"
 )
 
 // withUpgradedRack runs a test on a cluster of an earlier level whose nodes have just been upgraded.
@@ -22,13 +22,13 @@ func withUpgradedRack(t *testing.T, nodes, level int, test func(r *rack, restart
 		for _, m := range r.machines {
 			restart(m, keyspace.KnownLevel)
 		}
-		r.wayBackUntil()
+		r.downgradeUntil()
 		test(r, restart)
 	})
 }
 
-// wayBackUntil waits until the status names a time.
-func (r *rack) wayBackUntil() (until time.Time) {
+// downgradeUntil waits until the status names a time.
+func (r *rack) downgradeUntil() (until time.Time) {
 	r.t.Helper()
 	r.await("the status says that the way back is open", func() bool {
 		until = r.machines[0].node().ClusterStatus(r.t.Context()).WayBackUntil
@@ -37,7 +37,7 @@ func (r *rack) wayBackUntil() (until time.Time) {
 	return until
 }
 
-func (r *rack) wantWayBackClosed(because string) {
+func (r *rack) wantDowngradeWindowClosed(because string) {
 	r.t.Helper()
 	r.await("the level rises", func() bool { return r.leader().node().Group().Level() == keyspace.KnownLevel })
 	r.await("the log says: "+because, func() bool { return strings.Contains(r.log.String(), because) })
@@ -46,7 +46,7 @@ func (r *rack) wantWayBackClosed(because string) {
 	}
 }
 
-func TestOldCommandsKeepTheWayBackOpen(t *testing.T) {
+func TestOldCommandsKeepTheDowngradeWindowOpen(t *testing.T) {
 	t.Parallel()
 	withUpgradedRack(t, 3, keyspace.LevelEtcd, func(r *rack, _ func(*rackMachine, int)) {
 		for _, m := range r.machines {
@@ -85,7 +85,7 @@ func TestFirstCommandThatNeedsTheLevelWorks(t *testing.T) {
 				if got := r.roles()[c.role].do(c.line); !strings.Contains(got, c.want) {
 					r.t.Errorf("got %s, want %s", got, c.want)
 				}
-				r.wantWayBackClosed(c.because)
+				r.wantDowngradeWindowClosed(c.because)
 			})
 		})
 	}
@@ -101,7 +101,7 @@ func TestRuleAboutFinalizeLocksNobodyOutAfterARollback(t *testing.T) {
 			r.t.Errorf("while the way back is open: %s", got)
 		}
 		r.work()
-		r.wayBackUntil()
+		r.downgradeUntil()
 		m.do("RAFTCASK FINALIZE")
 		if got := m.do(line); got != "+OK" {
 			r.t.Errorf("afterwards: %s", got)
@@ -109,7 +109,7 @@ func TestRuleAboutFinalizeLocksNobodyOutAfterARollback(t *testing.T) {
 	})
 }
 
-func TestRefusedCommandDoesNotCloseTheWayBackLater(t *testing.T) {
+func TestRefusedCommandDoesNotCloseTheDowngradeWindowLater(t *testing.T) {
 	t.Parallel()
 	withUpgradedRack(t, 3, keyspace.LevelPreferredZone, func(r *rack, _ func(*rackMachine, int)) {
 		roles := r.roles()
@@ -125,17 +125,17 @@ func TestRefusedCommandDoesNotCloseTheWayBackLater(t *testing.T) {
 		roles[2].start()
 		r.awaitWhole()
 		r.work()
-		r.wayBackUntil()
+		r.downgradeUntil()
 	})
 }
 
-func TestWayBackLastsForAWeekAfterTheLastUpgrade(t *testing.T) {
+func TestDowngradeWindowLastsForAWeekAfterTheLastUpgrade(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{1, 3} {
 		withUpgradedRack(t, nodes, keyspace.KnownLevel-1, func(r *rack, restart func(*rackMachine, int)) {
 			want := func(when string, upgraded time.Time) {
 				r.t.Helper()
-				if left := r.wayBackUntil().Sub(upgraded); (left - wayback.Time).Abs() > 10*time.Second {
+				if left := r.downgradeUntil().Sub(upgraded); (left - downgrade.Time).Abs() > 10*time.Second {
 					r.t.Errorf("%d nodes, %s: the way back is open for %v", nodes, when, left)
 				}
 			}
@@ -152,11 +152,11 @@ func TestWayBackLastsForAWeekAfterTheLastUpgrade(t *testing.T) {
 			want("after a rollback and another upgrade", time.Now())
 
 			r.kill(r.machines...)
-			time.Sleep(wayback.Time - time.Minute)
+			time.Sleep(downgrade.Time - time.Minute)
 			r.start(r.machines...)
 			r.awaitWhole()
-			r.wayBackUntil()
-			r.wantWayBackClosed("seven days have passed")
+			r.downgradeUntil()
+			r.wantDowngradeWindowClosed("seven days have passed")
 		})
 	}
 }

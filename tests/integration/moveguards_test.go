@@ -33,7 +33,7 @@ func TestMoveOfDatabaseZeroDeletesNothingInTheOthers(t *testing.T) {
 	}
 }
 
-func TestWayBackFromAnUnfinishedMoveDeletesNothingInRedis(t *testing.T) {
+func TestExportOfAnUnfinishedMoveDeletesNothingInRedis(t *testing.T) {
 	t.Parallel()
 	to, source := startWithAPI(t, 1).Nodes[0], startSource(t)
 	mustAll(t, source.Redis, "SET early 1")

@@ -51,12 +51,12 @@ func awaitStatus(t *testing.T, n *harness.Node, want string) {
 	})
 }
 
-const wayBackIsOpen = "the way back is open until"
+const downgradeWindowIsOpen = "the way back is open until"
 
 // finalize ends an upgrade.
 func finalize(t *testing.T, n *harness.Node) {
 	t.Helper()
-	awaitStatus(t, n, wayBackIsOpen)
+	awaitStatus(t, n, downgradeWindowIsOpen)
 	mustSay(t, 0, fmt.Sprint("the feature level is ", keyspace.KnownLevel), "cluster", "finalize", "--addr", n.Resp)
 }
 
@@ -102,7 +102,7 @@ func TestRollingUpgradeFromRelease02(t *testing.T) {
 		}
 	}
 	changeProgram(t, c, last, "")
-	awaitStatus(t, last, wayBackIsOpen)
+	awaitStatus(t, last, downgradeWindowIsOpen)
 	if reply := last.Ask("DELPREFIX", "nothing"); reply != int64(0) {
 		t.Errorf("a new command: %v", reply)
 	}
@@ -112,7 +112,7 @@ func TestRollingUpgradeFromRelease02(t *testing.T) {
 	load.StopAndCheckAll(t, c.Nodes...)
 }
 
-func TestMaxLevelKeepsTheWayBackOpen(t *testing.T) {
+func TestMaxLevelKeepsTheDowngradeWindowOpen(t *testing.T) {
 	t.Parallel()
 	c := startOldCluster(t)
 	load := harness.StartWriters(t, c, harness.WriterCount)
@@ -379,7 +379,7 @@ func TestUpgradeIsRolledBackWithoutPreparation(t *testing.T) {
 		wantReply(t, fmt.Sprint(first.Ask("SET", fmt.Sprint("leased", rounds), "v", "LEASE", lease)), "OK")
 	}
 	roll("")
-	awaitStatus(t, first, wayBackIsOpen)
+	awaitStatus(t, first, downgradeWindowIsOpen)
 	backUp(t, filepath.Join(c.Dir, "backup"), c.AddrList())
 	if o := bash(t, c, old+" restore backup by-old --id r1"); o.Code != 0 {
 		t.Errorf("release 0.7 refuses the backup: %v", o)

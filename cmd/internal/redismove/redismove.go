@@ -1,6 +1,6 @@
 // Package redismove moves keys from Redis to a cluster, and back. It is "raftcask import" and
 // "raftcask verify" with a running Redis or its RDB file as the source. move.go builds
-// "import --follow" and the way back, "export", from their parts. backup.go uses the same parts to
+// "import --follow" and "export" from their parts. backup.go uses the same parts to
 // restore single keys from a backup. A file and a backup answer Redis's commands as a server would,
 // so the same code copies and compares the keys of all three.
 //

@@ -5,12 +5,12 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
-	"github.com/raftcask/raftcask/internal/data/wayback"
+	"github.com/raftcask/raftcask/internal/data/downgrade"
 )
 
 // AnswerEtcd runs ETCD AUTH. Earlier versions cannot read users with roles.
 func (a *Accounts) AnswerEtcd(ctx context.Context, call command.Call) command.Reply {
-	if err := a.node.NeedLevel(wayback.For(ctx, "a change of etcd's users"), call.Spec.Level); err != nil {
+	if err := a.node.NeedLevel(downgrade.For(ctx, "a change of etcd's users"), call.Spec.Level); err != nil {
 		if ctx.Err() != nil { // no leader has answered
 			return command.NoLeader()
 		}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/internal/data/wayback"
+	"github.com/raftcask/raftcask/internal/data/downgrade"
 	"github.com/raftcask/raftcask/internal/server/executor"
 	"github.com/raftcask/raftcask/internal/server/secrets"
 	"github.com/raftcask/raftcask/internal/sys/wait"
@@ -196,7 +196,7 @@ func (s *Commands) prefer(ctx context.Context, args [][]byte) (any, error) {
 }
 
 func (s *Commands) finalize(ctx context.Context, _ [][]byte) (any, error) {
-	return s.administer(ctx, cluster.AdminRequest{Op: wayback.Finalize})
+	return s.administer(ctx, cluster.AdminRequest{Op: downgrade.Finalize})
 }
 
 func (s *Commands) replace(ctx context.Context, args [][]byte) (any, error) {

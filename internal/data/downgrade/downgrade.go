@@ -1,4 +1,4 @@
-// Package wayback decides when the way back of an upgrade closes. The feature level never falls, and
+// Package downgrade decides when the downgrade window closes. The feature level never falls, and
 // once it has risen, the earlier version cannot open the data. So the level waits for one of these:
 //
 //   - A command needs it (need.go). A new form that only saves time is no need.
@@ -7,14 +7,14 @@
 //
 // A new cluster has no earlier version to go back to, and does not wait. Package cluster raises the
 // level (member_level.go).
-package wayback
+package downgrade
 
 import "time"
 
-// Time is how long the way back stays open by itself.
+// Time is how long the downgrade window stays open by itself.
 const Time = 7 * 24 * time.Hour
 
-// Finalize is the cluster.AdminOp that closes the way back.
+// Finalize is the cluster.AdminOp that closes the downgrade window.
 const Finalize = "finalize"
 
 // Upgrade is what a node remembers while it supports a higher level than its cluster has. It is a

@@ -1,4 +1,4 @@
-package wayback
+package downgrade
 
 // A command shows its need of a level in one of two ways. If its name tells, the client's node asks
 // the leader before the command runs (For). Otherwise only the evaluation finds out, as in a script.

@@ -1,8 +1,8 @@
-package wayback
+package downgrade
 
 import "testing"
 
-func TestWhenTheWayBackCloses(t *testing.T) {
+func TestWhenTheDowngradeWindowCloses(t *testing.T) {
 	const day, now = 86_400_000, 100 * 86_400_000
 	waits := func(days int64) Member {
 		return Member{Upgrade: &Upgrade{Level: 6, Since: now - days*day}, Founder: true}
