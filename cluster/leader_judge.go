@@ -6,15 +6,15 @@ import (
 	"sync"
 	"time"
 
+	"github.com/raftcask/raftcask/cluster/internal/leaderhealth"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
-	"github.com/raftcask/raftcask/cluster/internal/tenure"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// A leader is judged by what it gets done. Package tenure has the rule. This file has what a node
-// remembers for it, and the verdicts that need no other node: a node whose disk hangs, or whose
-// evaluation is stuck, sends no heartbeats and asks for no votes. leader_progress.go has the other
-// verdicts.
+// A leader is judged by what it gets done. Package leaderhealth has the rule. This file has what a
+// node remembers for it, and the verdicts that need no other node: a node whose disk hangs, or
+// whose evaluation is stuck, sends no heartbeats and asks for no votes. leader_progress.go has the
+// other verdicts.
 //
 // A wrong verdict must not repeat. So a node that has lost its office for a cause that might have
 // been the clients' load takes the blame for a while. It then does not take over by choice, and
@@ -40,11 +40,11 @@ type judge struct {
 	looked time.Time           // only look uses it
 
 	mu         sync.Mutex
-	syncs      tenure.Delays
-	waits      tenure.Delays // pauses of the process, and commits while this node leads
-	stuck      error         // see watchProposer
-	unanswered time.Time     // see Node.NoteUnanswered
-	silence    error         // why this leader has stopped its heartbeats
+	syncs      leaderhealth.Delays
+	waits      leaderhealth.Delays // pauses of the process, and commits while this node leads
+	stuck      error               // see watchProposer
+	unanswered time.Time           // see Node.NoteUnanswered
+	silence    error               // why this leader has stopped its heartbeats
 	silentTo   time.Time
 	blame      time.Duration // the length of the last blame
 	blamedTo   time.Time
@@ -90,9 +90,9 @@ func (j *judge) setStuck(reason error) {
 
 // delayReport is what a node tells the others about its delays.
 type delayReport struct {
-	SlowSyncs    time.Duration `json:"slow_syncs,omitempty"`    // tenure.Voter.Syncs
-	EarlierSyncs time.Duration `json:"earlier_syncs,omitempty"` // tenure.Voter.EarlierSyncs
-	Delay        time.Duration `json:"delay,omitempty"`         // tenure.Voter.Delay
+	SlowSyncs    time.Duration `json:"slow_syncs,omitempty"`    // leaderhealth.Voter.Syncs
+	EarlierSyncs time.Duration `json:"earlier_syncs,omitempty"` // leaderhealth.Voter.EarlierSyncs
+	Delay        time.Duration `json:"delay,omitempty"`         // leaderhealth.Voter.Delay
 	Unanswered   bool          `json:"unanswered,omitempty"`    // see Node.NoteUnanswered
 }
 
@@ -105,26 +105,26 @@ func (j *judge) report() delayReport {
 		Unanswered: now.Sub(j.unanswered) < heardLately,
 	}
 	if now.Before(j.blamedTo) {
-		r.Delay = max(r.Delay, tenure.CommitMargin)
+		r.Delay = max(r.Delay, leaderhealth.CommitMargin)
 	}
 	return r
 }
 
 // recurring returns this node as a leader whose delays go on.
-func (j *judge) recurring() tenure.Leader {
+func (j *judge) recurring() leaderhealth.Leader {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	now := time.Now()
-	return tenure.Leader{Syncs: j.syncs.Recurring(now), SteadySyncs: j.syncs.Steady(now), Waits: j.waits.Recurring(now)}
+	return leaderhealth.Leader{Syncs: j.syncs.Recurring(now), SteadySyncs: j.syncs.Steady(now), Waits: j.waits.Recurring(now)}
 }
 
-// caseOf compares a leader with the voters by their last answers.
-func (j *judge) caseOf(leader tenure.Leader, v speeds) tenure.Case {
+// healthState compares a leader with the voters by their last answers.
+func (j *judge) healthState(leader leaderhealth.Leader, v speeds) leaderhealth.State {
 	leader.ID = v.self
-	c := tenure.Case{Leader: leader, Quorum: v.quorum(), Stall: j.timing.StallLeader}
+	c := leaderhealth.State{Leader: leader, Quorum: v.quorum(), Stall: j.timing.StallLeader}
 	for _, id := range v.voters {
 		if p, heard := v.of[id]; heard && id != v.self {
-			c.Others = append(c.Others, tenure.Voter{
+			c.Others = append(c.Others, leaderhealth.Voter{
 				ID: id, Trip: p.roundTrip, LongestSync: p.syncs.Longest, Syncs: max(p.syncs.Usual, p.delays.SlowSyncs),
 				EarlierSyncs: p.delays.EarlierSyncs, Delay: p.delays.Delay,
 			})
@@ -145,10 +145,10 @@ func (j *judge) look(v speeds, leader string, farthest time.Duration) {
 	}
 	j.looked = now
 	var reason error
-	switch tenure.Judge(j.caseOf(tenure.Leader{Stuck: j.stuck != nil, Hang: age}, v)).Cause {
-	case tenure.Stuck:
+	switch leaderhealth.Judge(j.healthState(leaderhealth.Leader{Stuck: j.stuck != nil, Hang: age}, v)).Cause {
+	case leaderhealth.Stuck:
 		reason = j.stuck
-	case tenure.DiskHangs:
+	case leaderhealth.DiskHangs:
 		reason = fmt.Errorf("%w: %s has been running for %s", ErrStalled, operation, age.Round(time.Millisecond))
 		if leader == v.self && j.silence == nil {
 			j.fallSilentLocked(farthest)
@@ -198,7 +198,7 @@ func (j *judge) reluctance(v speeds) string {
 	if blamed {
 		return "it has got too little done as the last leader"
 	}
-	if tenure.Judge(j.caseOf(tenure.Leader{Syncs: syncs, SteadySyncs: v.of[v.self].syncs.Usual}, v)).Cause != tenure.None {
+	if leaderhealth.Judge(j.healthState(leaderhealth.Leader{Syncs: syncs, SteadySyncs: v.of[v.self].syncs.Usual}, v)).Cause != leaderhealth.None {
 		return "its disk is much slower than those of a majority"
 	}
 	return ""

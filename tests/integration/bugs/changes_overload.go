@@ -85,7 +85,7 @@ var overloadChanges = []change{
 	}},
 	// A leader that serves nobody else tries another hand-over.
 	{"hand-over-is-repeated", "internal/server TestDistantLeaderWhoseHandOverHangsIsReplaced", `still in office`, edits{
-		{"cluster/leader_progress.go", ` && verdict.Cause != tenure.Unreachable`, ``},
+		{"cluster/leader_progress.go", ` && verdict.Cause != leaderhealth.Unreachable`, ``},
 	}},
 	// The preferred zone takes over although a voter cannot reach it.
 	{"heir-is-not-asked", "cluster TestPreferredZoneCutsNoNodeOff", `cannot reach`, edits{

@@ -1,6 +1,6 @@
 package main
 
-const tenure = "cluster/internal/tenure/tenure.go"
+const leaderhealth = "cluster/internal/leaderhealth/leaderhealth.go"
 
 // Slow disks, and leaders that get little done.
 var slowChanges = []change{
@@ -18,16 +18,16 @@ var slowChanges = []change{
 	}},
 	// A slow leader stays, and everybody waits for its disk.
 	{"slow-leader-stays", simulation, `slow leader hands over`, edits{
-		{tenure, `found && l.Syncs >`, `false && found && l.Syncs >`},
-		{tenure, `found && l.SteadySyncs >`, `false && found && l.SteadySyncs >`},
+		{leaderhealth, `found && l.Syncs >`, `false && found && l.Syncs >`},
+		{leaderhealth, `found && l.SteadySyncs >`, `false && found && l.SteadySyncs >`},
 	}},
 	// A slow leader is replaced by one that is as slow.
-	{"leader-judged-alone", "cluster/internal/tenure TestVerdicts", `all disks hang`, edits{
-		{tenure, `l.Hang > c.Stall+stallFactor*took`, `l.Hang > c.Stall+0*took`},
+	{"leader-judged-alone", "cluster/internal/leaderhealth TestVerdicts", `all disks hang`, edits{
+		{leaderhealth, `l.Hang > c.Stall+stallFactor*took`, `l.Hang > c.Stall+0*took`},
 	}},
 	// A leader whose link loses large packets stays, and nothing is committed.
 	{"leader-without-commits-stays", "internal/server TestLeaderWithABadNetworkIsReplaced", `still in office`, edits{
-		{tenure, `found && l.Wait >`, `false && found && l.Wait >`},
+		{leaderhealth, `found && l.Wait >`, `false && found && l.Wait >`},
 	}},
 	// Leaders take turns, although all links are as bad.
 	{"links-are-not-tried", "internal/server TestLeaderStaysIfNoOtherWouldDoBetter", `elections`, edits{

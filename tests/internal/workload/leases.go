@@ -22,8 +22,8 @@ const takeSeat = `if not redis.call('SET', 'seat/a', ARGV[1], 'NX', 'LEASE', ARG
 redis.call('SET', 'seat/b', ARGV[1], 'LEASE', ARGV[1])
 return 1`
 
-// tenure is a time in which a client was right to believe that it had the seat.
-type tenure struct {
+// holding is a time in which a client was right to believe that it had the seat.
+type holding struct {
 	lease       string
 	from, until int64
 }
@@ -32,7 +32,7 @@ type tenure struct {
 // its keys end together.
 type leases struct {
 	findings
-	tenures []tenure
+	holdings []holding
 }
 
 func (f *Traffic) startLeases(ctx context.Context, rng *rand.Rand) story {
@@ -86,7 +86,7 @@ func (l *leases) hold(f *Traffic, a *actor) {
 	l.Lock()
 	defer l.Unlock()
 	if from < until {
-		l.tenures = append(l.tenures, tenure{id, from, until})
+		l.holdings = append(l.holdings, holding{id, from, until})
 	}
 }
 
@@ -105,11 +105,11 @@ func (l *leases) settle(f *Traffic) {
 func (l *leases) verdict() ([]error, string) {
 	l.Lock()
 	defer l.Unlock()
-	slices.SortFunc(l.tenures, func(a, b tenure) int { return cmp.Compare(a.from, b.from) })
-	for i := 1; i < len(l.tenures); i++ {
-		if before, next := l.tenures[i-1], l.tenures[i]; next.from < before.until {
+	slices.SortFunc(l.holdings, func(a, b holding) int { return cmp.Compare(a.from, b.from) })
+	for i := 1; i < len(l.holdings); i++ {
+		if before, next := l.holdings[i-1], l.holdings[i]; next.from < before.until {
 			l.violateLocked("two holders at once: %+v and %+v", before, next)
 		}
 	}
-	return l.violations, fmt.Sprintf("%d leases had the seat, one after another", len(l.tenures))
+	return l.violations, fmt.Sprintf("%d leases had the seat, one after another", len(l.holdings))
 }

@@ -30,7 +30,7 @@ func TestStoriesNoticeWhatTheyLookFor(t *testing.T) {
 		"part of a transaction":   watch("x", "N 1"),
 		"applied twice":           watch("x", "N 1 W a", "N 2 W a"),
 		"refused, and applied":    watch("a", "N 1 W a"),
-		"two holders":             &leases{tenures: []tenure{{"b", 19, 30}, {"a", 10, 20}}},
+		"two holders":             &leases{holdings: []holding{{"b", 19, 30}, {"a", 10, 20}}},
 		"jobs are gone":           balance(ledger{pushed: acknowledged}),
 		"job a was taken 2 times": balance(ledger{pushed: acknowledged, taken: map[string]int{"a": 2}}),
 		"job b was taken 1 times": balance(ledger{pushed: map[string]harness.Outcome{"b": harness.NotApplied}, taken: map[string]int{"b": 1}}),

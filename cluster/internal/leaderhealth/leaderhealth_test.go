@@ -1,4 +1,4 @@
-package tenure
+package leaderhealth
 
 import (
 	"fmt"
@@ -49,8 +49,8 @@ func (w world) commit(leader, without int) time.Duration {
 }
 
 // observe returns what a leader knows after it has written for some time.
-func (w world) observe(leader int) Case {
-	c := Case{Leader: Leader{ID: fmt.Sprint(leader), Syncs: w.nodes[leader].sync, Hang: w.nodes[leader].sync}, Quorum: w.quorum(), Stall: stall}
+func (w world) observe(leader int) State {
+	c := State{Leader: Leader{ID: fmt.Sprint(leader), Syncs: w.nodes[leader].sync, Hang: w.nodes[leader].sync}, Quorum: w.quorum(), Stall: stall}
 	c.Leader.Wait = w.commit(leader, -1)
 	if c.Leader.Wait < forever {
 		c.Leader.Waits = c.Leader.Wait
@@ -179,18 +179,18 @@ func TestHeirCutsNobodyOffAndDoesNotHandBack(t *testing.T) {
 }
 
 func TestVerdicts(t *testing.T) {
-	both := func(change func(v *Voter)) func(*Case) {
-		return func(c *Case) { change(&c.Others[0]); change(&c.Others[1]) }
+	both := func(change func(v *Voter)) func(*State) {
+		return func(c *State) { change(&c.Others[0]); change(&c.Others[1]) }
 	}
 	for _, test := range []struct {
 		name   string
 		leader Leader
-		change func(*Case)
+		change func(*State)
 		want   Verdict
 	}{
 		{"all is well", Leader{Syncs: ms, Waits: 100 * ms, Wait: time.Second}, nil, Verdict{}},
-		{"a stuck only voter", Leader{Stuck: true}, func(c *Case) { c.Others, c.Quorum = nil, 1 }, Verdict{Cause: Stuck}},
-		{"an only voter whose disk hangs", Leader{Hang: forever}, func(c *Case) { c.Others, c.Quorum = nil, 1 }, Verdict{}},
+		{"a stuck only voter", Leader{Stuck: true}, func(c *State) { c.Others, c.Quorum = nil, 1 }, Verdict{Cause: Stuck}},
+		{"an only voter whose disk hangs", Leader{Hang: forever}, func(c *State) { c.Others, c.Quorum = nil, 1 }, Verdict{}},
 		{"all disks hang", Leader{Hang: 4 * time.Second}, both(func(v *Voter) { v.LongestSync = 3 * time.Second }), Verdict{}},
 		{"the distance costs more than the disk", Leader{Syncs: 200 * ms}, both(func(v *Voter) { v.Trip = 300 * ms }), Verdict{}},
 		{"only heartbeats pass", Leader{Wait: 3 * time.Second}, both(func(v *Voter) { v.Unheard = true }), Verdict{Cause: NoCommits}},
@@ -198,17 +198,17 @@ func TestVerdicts(t *testing.T) {
 		{"a load that no link carries", Leader{Wait: 10 * time.Second, Waits: 10 * time.Second},
 			both(func(v *Voter) { v.Links = map[string]time.Duration{"a": 5 * time.Second, "b": 5 * time.Second} }), Verdict{}},
 		{"no majority can call", Leader{}, both(func(v *Voter) { v.CutOff = true }), Verdict{Unreachable, "a"}},
-		{"one follower cannot call", Leader{}, func(c *Case) { c.Others[0].CutOff = true }, Verdict{}},
+		{"one follower cannot call", Leader{}, func(c *State) { c.Others[0].CutOff = true }, Verdict{}},
 		{"slow commits", Leader{Waits: time.Second}, nil, Verdict{SlowCommits, "a"}},
-		{"slow commits, as under the last leader", Leader{Waits: time.Second}, func(c *Case) { c.Others[1].Delay = CommitMargin }, Verdict{}},
+		{"slow commits, as under the last leader", Leader{Waits: time.Second}, func(c *State) { c.Others[1].Delay = CommitMargin }, Verdict{}},
 		{"bursts, as the others had a while ago", Leader{Syncs: time.Second}, both(func(v *Voter) { v.EarlierSyncs = time.Second }), Verdict{}},
 		{"steadily slow, as the others were a while ago", Leader{Syncs: time.Second, SteadySyncs: time.Second},
 			both(func(v *Voter) { v.EarlierSyncs = time.Second }), Verdict{SlowDisk, "a"}},
-		{"the fastest voter refuses", Leader{Syncs: time.Second}, func(c *Case) { c.Others[0].CannotLead = true }, Verdict{SlowDisk, "b"}},
+		{"the fastest voter refuses", Leader{Syncs: time.Second}, func(c *State) { c.Others[0].CannotLead = true }, Verdict{SlowDisk, "b"}},
 		{"the heir could not call this leader", Leader{Syncs: time.Second},
 			both(func(v *Voter) { v.Links = map[string]time.Duration{"a": 0, "b": 0} }), Verdict{}},
 	} {
-		c := Case{Leader: test.leader, Others: []Voter{{ID: "a"}, {ID: "b"}}, Quorum: 2, Stall: stall}
+		c := State{Leader: test.leader, Others: []Voter{{ID: "a"}, {ID: "b"}}, Quorum: 2, Stall: stall}
 		c.Leader.ID = "leader"
 		if test.change != nil {
 			test.change(&c)
@@ -261,7 +261,7 @@ func TestLeaderWhoseBytesArriveAtAMajorityIsJudgedByRates(t *testing.T) {
 		links     time.Duration
 		want      Cause
 	}{{0, 0, NoCommits}, {1, 0, NoCommits}, {2, 0, SlowLinks}, {4, time.Second, SlowLinks}, {4, 2 * time.Second, None}} {
-		all := Case{Leader: Leader{ID: "0", Wait: 10 * time.Second}, Quorum: 3, Stall: stall}
+		all := State{Leader: Leader{ID: "0", Wait: 10 * time.Second}, Quorum: 3, Stall: stall}
 		links := map[string]time.Duration{"1": c.links, "2": c.links, "3": c.links, "4": c.links}
 		for i := range 4 {
 			all.Others = append(all.Others, Voter{ID: fmt.Sprint(i + 1), Links: links, Receiving: i < c.receiving})

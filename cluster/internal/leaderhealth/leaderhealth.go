@@ -1,24 +1,24 @@
-// Package tenure decides whether a leader keeps its office. Raft replaces only a leader that is
-// silent. This package also replaces one that answers, but gets much less done than a majority
-// would without it.
+// Package leaderhealth decides whether a leader is healthy enough to stay. Raft replaces only a
+// leader that is silent. This package also replaces one that answers, but gets much less done than
+// a majority would without it.
 //
-//	verdict := tenure.Judge(tenure.Case{Leader: self, Others: voters, Quorum: 2, Stall: 2 * time.Second})
-//	if verdict.Cause != tenure.None { … } // hand over to verdict.Heir, or stop the heartbeats
+//	verdict := leaderhealth.Judge(leaderhealth.State{Leader: self, Others: voters, Quorum: 2, Stall: 2 * time.Second})
+//	if verdict.Cause != leaderhealth.None { … } // hand over to verdict.Heir, or stop the heartbeats
 //
 // The rule compares times: how long the leader makes a write wait, and how long the best other
 // voter would, with a majority that does not need this leader. A delay that all nodes have
 // therefore deposes nobody, and neither does a load that the others could not carry either.
 //
 // The package has no clock and asks nobody. No guarantee of safety depends on it.
-package tenure
+package leaderhealth
 
 import (
 	"slices"
 	"time"
 )
 
-// Case is what a leader knows about itself and the other voters.
-type Case struct {
+// State is what a leader knows about itself and the other voters.
+type State struct {
 	Leader Leader
 	// Others has the other voters that could store an entry now.
 	Others []Voter
@@ -94,7 +94,7 @@ type Verdict struct {
 }
 
 const (
-	// A single wait must last Case.Stall longer than stallFactor times the others' time. An append
+	// A single wait must last State.Stall longer than stallFactor times the others' time. An append
 	// that begins a segment needs six syncs.
 	stallFactor = 6
 	// Recurring waits must last slowFactor times as long as the others' time, and a margin more.
@@ -108,7 +108,7 @@ const (
 )
 
 // Judge decides whether a leader must go.
-func Judge(c Case) Verdict {
+func Judge(c State) Verdict {
 	l := c.Leader
 	if l.Stuck {
 		return Verdict{Cause: Stuck}
@@ -168,7 +168,7 @@ func worstCommit(candidate, v Voter) (time.Duration, bool) {
 
 // best returns the eligible voter whose commits would be fastest, and their time. found is false if
 // none of them has a majority without the leader.
-func (c Case) best(eligible func(Voter) bool, of cost) (id string, took time.Duration, found bool) {
+func (c State) best(eligible func(Voter) bool, of cost) (id string, took time.Duration, found bool) {
 	for _, candidate := range c.Others {
 		if !eligible(candidate) {
 			continue
@@ -182,7 +182,7 @@ func (c Case) best(eligible func(Voter) bool, of cost) (id string, took time.Dur
 }
 
 // commit returns how long a candidate would wait for itself and for the fastest of the others.
-func (c Case) commit(candidate Voter, of cost) (took time.Duration, possible bool) {
+func (c State) commit(candidate Voter, of cost) (took time.Duration, possible bool) {
 	own, _ := of(candidate, candidate)
 	times := []time.Duration{0}
 	for _, v := range c.Others {
@@ -204,7 +204,7 @@ func (c Case) commit(candidate Voter, of cost) (took time.Duration, possible boo
 }
 
 // advances reports whether the leader's bytes are arriving at a majority, including itself.
-func (c Case) advances() bool {
+func (c State) advances() bool {
 	n := 1
 	for _, v := range c.Others {
 		if v.Receiving {
@@ -215,7 +215,7 @@ func (c Case) advances() bool {
 }
 
 // callers returns how many voters can call the leader, including itself.
-func (c Case) callers() int {
+func (c State) callers() int {
 	n := 1
 	for _, v := range c.Others {
 		if !v.CutOff {
@@ -237,7 +237,7 @@ func willingAndCutOff(v Voter) bool { return willing(v) && v.CutOff }
 
 // connectsOthers reports whether a voter may take over from a leader that still serves. It must
 // reach all others, or the hand-over would cut one of them off.
-func (c Case) connectsOthers(candidate Voter) bool {
+func (c State) connectsOthers(candidate Voter) bool {
 	return willing(candidate) && !slices.ContainsFunc(c.Others, func(v Voter) bool {
 		return v.ID != candidate.ID && !candidate.reaches(v.ID)
 	})
@@ -245,6 +245,6 @@ func (c Case) connectsOthers(candidate Voter) bool {
 
 // connectsAll is connectsOthers for a leader whose links are sound. That one must not be cut off
 // either.
-func (c Case) connectsAll(candidate Voter) bool {
+func (c State) connectsAll(candidate Voter) bool {
 	return c.connectsOthers(candidate) && candidate.reaches(c.Leader.ID)
 }
