@@ -32,13 +32,13 @@ func late(d time.Duration, reply string) string { return d.String() + "|" + repl
 
 // store is what the nodes of a fake cluster have in common.
 type store struct {
-	mu     sync.Mutex
-	data   map[string]string
-	leader *fakeNode
-	term   int
-	id     string // id of the cluster; "" if there is none, as with Redis
-	heir   string // id of the cluster that was recovered from this one
-	nodes  []*fakeNode
+	mu        sync.Mutex
+	data      map[string]string
+	leader    *fakeNode
+	term      int
+	id        string // id of the cluster; "" if there is none, as with Redis
+	successor string // id of the cluster that was recovered from this one
+	nodes     []*fakeNode
 
 	network *pipes // nil: TCP
 }
@@ -301,7 +301,7 @@ func (f *fakeNode) info() string {
 	}
 	id := ""
 	if f.store.id != "" {
-		id = "raft_cluster_id:" + f.store.id + "\r\nraft_recovered_cluster_id:" + f.store.heir + "\r\n"
+		id = "raft_cluster_id:" + f.store.id + "\r\nraft_recovered_cluster_id:" + f.store.successor + "\r\n"
 	}
 	return bulk(fmt.Sprintf("# Raft\r\n"+id+"raft_zone:"+f.zone+"\r\nraft_role:%s\r\nraft_term:%d\r\nraft_leader_addr:%s\r\nraft_nodes:%s\r\n",
 		role, f.store.term, leader, strings.Join(addrs, ",")))

@@ -250,7 +250,7 @@ func TestNewClientDoesNotBeginWithAClusterThatWasRecovered(t *testing.T) {
 		nodes := newBubble(t, 3)
 		old, ours := nodes[:2], nodes[2]
 		separate(nodes[2:])
-		ours.store.id, old[0].store.id, old[0].store.heir = "new", "old", "new"
+		ours.store.id, old[0].store.id, old[0].store.successor = "new", "old", "new"
 		ours.store.data["k"] = "v"
 		if v, err := newClient(t, nodes).Get(t.Context(), "k"); err != nil || string(v) != "v" {
 			t.Errorf("got %q, %v", v, err)

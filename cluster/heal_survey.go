@@ -117,8 +117,8 @@ func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
 	}
 	for _, id := range remembered {
 		a, answered := answers[id]
-		heir := func(other string) bool { return answers[other] != nil && datadir.NameOf(other) == datadir.NameOf(id) }
-		if !answered && !slices.Contains(best.Members, id) && slices.ContainsFunc(best.Members, heir) {
+		replaces := func(other string) bool { return answers[other] != nil && datadir.NameOf(other) == datadir.NameOf(id) }
+		if !answered && !slices.Contains(best.Members, id) && slices.ContainsFunc(best.Members, replaces) {
 			continue // it has healed, and answers under its new id
 		}
 		var disk *DiskState

@@ -262,7 +262,7 @@ func (m *membership) transferTo(ctx context.Context, s *raftInstance, id string)
 	if id == "" {
 		others, _ := s.voters()
 		s.awaitSorted(ctx, others)
-		id = s.preferredHeir(ctx)
+		id = s.preferredTarget(ctx)
 	} else {
 		s.awaitSorted(ctx, []string{id})
 	}

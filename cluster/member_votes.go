@@ -286,7 +286,7 @@ func (m *membership) arrangeVotes(ctx context.Context, s *raftInstance) error {
 }
 
 // nextSteps returns the steps of placement.Next. If all votes are given and all voters are fit, a
-// vote moves by choice. A standby is then left out if it would be a worse voter (leader_heir.go).
+// vote moves by choice. A standby is then left out if it would be a worse voter (leader_target.go).
 func (m *membership) nextSteps(ctx context.Context, s *raftInstance, c *census) []placement.Step {
 	members, voters := m.electorate(c), c.voters("")
 	steps := placement.Next(members, m.cfg.Voters)

@@ -3,7 +3,7 @@
 // a majority would without it.
 //
 //	verdict := leaderhealth.Judge(leaderhealth.State{Leader: self, Others: voters, Quorum: 2, Stall: 2 * time.Second})
-//	if verdict.Cause != leaderhealth.None { … } // hand over to verdict.Heir, or stop the heartbeats
+//	if verdict.Cause != leaderhealth.None { … } // hand over to verdict.Target, or stop the heartbeats
 //
 // The rule compares times: how long the leader makes a write wait, and how long the best other
 // voter would, with a majority that does not need this leader. A delay that all nodes have
@@ -86,11 +86,11 @@ const (
 // seem faster. A probe that fits into their burst is no proof of that.
 func (c Cause) RestsOnRates() bool { return c == SlowLinks || c == SlowCommits }
 
-// Verdict is the result of Judge. A leader that must go hands over to Heir. If Heir is empty, it
+// Verdict is the result of Judge. A leader that must go hands over to Target. If Target is empty, it
 // stops its heartbeats.
 type Verdict struct {
-	Cause Cause
-	Heir  string
+	Cause  Cause
+	Target string
 }
 
 const (
@@ -123,17 +123,17 @@ func Judge(c State) Verdict {
 	if _, took, found := c.best(eligible, worstCommit); found && l.Wait > c.Stall+stallFactor*took {
 		return Verdict{Cause: cause}
 	}
-	if heir, _, found := c.best(willingAndCutOff, usualCommit); found && c.callers() < c.Quorum {
-		return Verdict{Unreachable, heir}
+	if target, _, found := c.best(willingAndCutOff, usualCommit); found && c.callers() < c.Quorum {
+		return Verdict{Unreachable, target}
 	}
-	if heir, took, found := c.best(c.connectsAll, earlierSync); found && l.Syncs > slowFactor*took+diskMargin {
-		return Verdict{SlowDisk, heir}
+	if target, took, found := c.best(c.connectsAll, earlierSync); found && l.Syncs > slowFactor*took+diskMargin {
+		return Verdict{SlowDisk, target}
 	}
-	if heir, took, found := c.best(c.connectsAll, usualSync); found && l.SteadySyncs > slowFactor*took+diskMargin {
-		return Verdict{SlowDisk, heir}
+	if target, took, found := c.best(c.connectsAll, usualSync); found && l.SteadySyncs > slowFactor*took+diskMargin {
+		return Verdict{SlowDisk, target}
 	}
-	if heir, took, found := c.best(c.connectsOthers, usualCommit); found && l.Waits > slowFactor*took+CommitMargin {
-		return Verdict{SlowCommits, heir}
+	if target, took, found := c.best(c.connectsOthers, usualCommit); found && l.Waits > slowFactor*took+CommitMargin {
+		return Verdict{SlowCommits, target}
 	}
 	return Verdict{}
 }

@@ -127,7 +127,7 @@ func TestLeaderGoesOnlyIfAMajorityDoesMuchBetterWithoutIt(t *testing.T) {
 		causes[v.Cause]++
 		next := w.bestWithout(0)
 		for i := range w.nodes {
-			if v.Heir == fmt.Sprint(i) {
+			if v.Target == fmt.Sprint(i) {
 				next = w.commit(i, 0)
 			}
 		}
@@ -159,19 +159,19 @@ func TestSlowLeaderGoesIfAMajorityIsFastAndConnected(t *testing.T) {
 	})
 }
 
-func TestHeirCutsNobodyOffAndDoesNotHandBack(t *testing.T) {
+func TestTransferTargetCutsNobodyOffAndDoesNotHandBack(t *testing.T) {
 	eachSmallWorld(func(w world) {
 		v := Judge(w.observe(0))
-		for heir := range w.nodes {
-			if v.Heir != fmt.Sprint(heir) {
+		for target := range w.nodes {
+			if v.Target != fmt.Sprint(target) {
 				continue
 			}
 			for i, n := range w.nodes {
-				if i != 0 && i != heir && !n.down && !w.carries(heir, i) && v.Cause != Unreachable {
+				if i != 0 && i != target && !n.down && !w.carries(target, i) && v.Cause != Unreachable {
 					t.Fatalf("%+v: %+v cuts node %d off", w, v, i)
 				}
 			}
-			if back := Judge(w.observe(heir)); back.Heir == "0" {
+			if back := Judge(w.observe(target)); back.Target == "0" {
 				t.Fatalf("%+v: %+v, and then %+v", w, v, back)
 			}
 		}
@@ -205,7 +205,7 @@ func TestVerdicts(t *testing.T) {
 		{"steadily slow, as the others were a while ago", Leader{Syncs: time.Second, SteadySyncs: time.Second},
 			both(func(v *Voter) { v.EarlierSyncs = time.Second }), Verdict{SlowDisk, "a"}},
 		{"the fastest voter refuses", Leader{Syncs: time.Second}, func(c *State) { c.Others[0].CannotLead = true }, Verdict{SlowDisk, "b"}},
-		{"the heir could not call this leader", Leader{Syncs: time.Second},
+		{"the transfer target could not call this leader", Leader{Syncs: time.Second},
 			both(func(v *Voter) { v.Links = map[string]time.Duration{"a": 0, "b": 0} }), Verdict{}},
 	} {
 		c := State{Leader: test.leader, Others: []Voter{{ID: "a"}, {ID: "b"}}, Quorum: 2, Stall: stall}

@@ -88,7 +88,7 @@ var overloadChanges = []change{
 		{"cluster/leader_progress.go", ` && verdict.Cause != leaderhealth.Unreachable`, ``},
 	}},
 	// The preferred zone takes over although a voter cannot reach it.
-	{"heir-is-not-asked", "cluster TestPreferredZoneCutsNoNodeOff", `cannot reach`, edits{
+	{"target-is-not-asked", "cluster TestPreferredZoneCutsNoNodeOff", `cannot reach`, edits{
 		{"cluster/leader_preference.go", `reach.objection(c, id) == "" && `, ``},
 	}},
 }

@@ -123,11 +123,11 @@ func TestEventsCallAHealingAHealing(t *testing.T) {
 	s.pass(2)
 	s.state.Members[2].Role = cluster.RoleUnreachable
 	s.pass(1)
-	heir := cluster.Status{ID: "n3", RaftID: "n3~b", Role: cluster.RoleNonVoter, Vote: cluster.Standby, Problem: "it is healing", Disk: &cluster.DiskState{Stage: cluster.StageCopying}}
-	s.state.Members[2] = heir
+	successor := cluster.Status{ID: "n3", RaftID: "n3~b", Role: cluster.RoleNonVoter, Vote: cluster.Standby, Problem: "it is healing", Disk: &cluster.DiskState{Stage: cluster.StageCopying}}
+	s.state.Members[2] = successor
 	s.pass(5)
-	heir.Problem, heir.Disk, heir.Vote = "", &cluster.DiskState{Stage: cluster.StageHealed}, cluster.Voter
-	s.state.Members[2] = heir
+	successor.Problem, successor.Disk, successor.Vote = "", &cluster.DiskState{Stage: cluster.StageHealed}, cluster.Voter
+	s.state.Members[2] = successor
 	s.pass(5)
 	var got []string
 	for _, e := range s.Overview(s.now, 0).Events[2:] {

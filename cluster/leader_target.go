@@ -11,7 +11,7 @@ import (
 // No move that the cluster makes by choice may make it worse: a hand-over to the preferred zone or
 // to a faster node, or the move of a vote. The leader's own view is not enough for that, because a
 // link between two other nodes may be down. So each such move first asks the node that gains.
-// Package leaderhealth has the same condition for the heir of a slow leader.
+// Package leaderhealth has the same condition for the transfer target of a slow leader.
 //
 // This package is a part of the server, and is not meant for applications. They use the packages
 // client, bitcask and node.
