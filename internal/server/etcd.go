@@ -55,7 +55,7 @@ func (s *Server) listenEtcd(ctx context.Context, write func(context.Context, []c
 		cfg.MaxRequestBytes = etcd.DefaultMaxRequestBytes
 	}
 	s.etcd.port, err = etcd.Listen(etcd.Config{
-		Network: s.cfg.Host.Network, Addr: cfg.Bind, TLS: s.clientTLS.config(s.turns.Pace), MaxConns: s.cfg.MaxClients, ProgressInterval: cfg.ProgressInterval,
+		Network: s.cfg.Host.Network, Addr: cfg.Bind, TLS: s.clientTLS.config(s.cpu.Pace), MaxConns: s.cfg.MaxClients, ProgressInterval: cfg.ProgressInterval,
 		MaxRequestBytes: min(cfg.MaxRequestBytes, s.cfg.Engine.MaxValueBytes-recordRoom), MaxTxnOps: cfg.MaxTxnOps,
 		Dispatcher: s.dispatcher, History: s.etcd.history, Cluster: &etcdCluster{server: s}, Local: resp.Local, MayWatch: s.mayWatch, Logger: s.log,
 	})

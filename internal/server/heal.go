@@ -12,7 +12,7 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/internal/server/metrics"
-	"github.com/raftcask/raftcask/internal/sys/turns"
+	"github.com/raftcask/raftcask/internal/sys/cpulimit"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 	"github.com/raftcask/raftcask/transport"
 	"github.com/raftcask/raftcask/transport/http"
@@ -172,7 +172,7 @@ func open(ctx context.Context, cfg Config, last *Server, why restart) (*Server, 
 			}
 		}
 		s := &Server{
-			cfg: cfg, log: cfg.Logger, started: time.Now(), turns: turns.New(runtime.GOMAXPROCS(0)),
+			cfg: cfg, log: cfg.Logger, started: time.Now(), cpu: cpulimit.New(runtime.GOMAXPROCS(0)),
 			fatal: make(chan error, 1), heal: make(chan datadir.Healing, 1), removed: make(chan struct{}),
 		}
 		if last != nil { // the files may have changed in a way that the running node has refused
@@ -233,7 +233,7 @@ func (s *Server) awaitHealing(ctx context.Context, damage error) (_ datadir.Heal
 	s.serve("peer", peer.Serve)
 
 	probes, err := http.New(http.Config{
-		Network: s.cfg.Host.Network, Addr: s.cfg.HTTP.Bind, TLS: certificateOptional(s.clientTLS.config(s.turns.Pace)),
+		Network: s.cfg.Host.Network, Addr: s.cfg.HTTP.Bind, TLS: certificateOptional(s.clientTLS.config(s.cpu.Pace)),
 		Trusted:  localOrCertified, // the users cannot be read
 		Live:     func(context.Context) error { return nil },
 		Ready:    func(context.Context) error { return errors.New(p.State().String()) },

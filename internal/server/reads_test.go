@@ -24,10 +24,10 @@ func TestValueThatWasReadDoesNotGoBack(t *testing.T) {
 	if got := ask(old, "SET k 1"); got != "OK" {
 		t.Fatal(got)
 	}
-	free := occupyTurns(old)
+	free := occupyCPUSlots(old)
 	defer free()
 	first := make(chan string, 1)
-	go func() { first <- ask(old, "LCS a b", "GET k") }() // LCS waits for a turn
+	go func() { first <- ask(old, "LCS a b", "GET k") }() // LCS waits for a CPU slot
 	time.Sleep(200 * time.Millisecond)
 
 	until(t, "the other node leads", func() bool {
@@ -91,13 +91,13 @@ func ask(s *Server, pipeline ...string) string {
 	return s.backend.Exec(context.Background(), calls)[len(calls)-1].String()
 }
 
-// occupyTurns makes long reads wait, as the long reads of other clients do.
-func occupyTurns(s *Server) (free func()) {
+// occupyCPUSlots makes long reads wait, as the long reads of other clients do.
+func occupyCPUSlots(s *Server) (free func()) {
 	var ends []func()
 	for range max(1, runtime.GOMAXPROCS(0)/2) {
-		turn := s.turns.Turn()
-		turn.Take()
-		ends = append(ends, turn.End)
+		slot := s.cpu.Slot()
+		slot.Take()
+		ends = append(ends, slot.End)
 	}
 	return sync.OnceFunc(func() {
 		for _, end := range ends {

@@ -16,7 +16,7 @@ import (
 	"github.com/raftcask/raftcask/command/eval"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/server/executor"
-	"github.com/raftcask/raftcask/internal/sys/turns"
+	"github.com/raftcask/raftcask/internal/sys/cpulimit"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
@@ -53,7 +53,7 @@ func comparedBackend(t *testing.T, level int) Backend {
 			t.Error(err, problems)
 		}
 	})
-	return executingBackend{newFake(), executor.New(executor.Config{Group: g, Scripts: eval.New(eval.Limits{Time: time.Minute}), Turns: turns.New(1)})}
+	return executingBackend{newFake(), executor.New(executor.Config{Group: g, Scripts: eval.New(eval.Limits{Time: time.Minute}), CPU: cpulimit.New(1)})}
 }
 
 type executingBackend struct {

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/sys/turns"
+	"github.com/raftcask/raftcask/internal/sys/cpulimit"
 )
 
 // TestClientThatHoldsMostIsClosed: unfinished commands and unread replies of all clients share one
@@ -79,14 +79,14 @@ func TestAllThatAClientMakesTheServerKeepIsCounted(t *testing.T) {
 	}
 }
 
-// TestArgumentsThatWaitForATurnAreCounted: one read can bring so many arguments that the parser
-// makes room for a million. Many such clients wait for their turns at once.
-func TestArgumentsThatWaitForATurnAreCounted(t *testing.T) {
-	busy := turns.New(1)
+// TestArgumentsThatWaitForACPUSlotAreCounted: one read can bring so many arguments that the parser
+// makes room for a million. Many such clients wait for their CPU slots at once.
+func TestArgumentsThatWaitForACPUSlotAreCounted(t *testing.T) {
+	busy := cpulimit.New(1)
 	srv := start(t, Config{Turns: busy, ClientMemory: 512 << 10}, newFake())
-	turn := busy.Turn()
-	turn.Take()
-	defer turn.End()
+	slot := busy.Slot()
+	slot.Take()
+	defer slot.End()
 	emptyLines := strings.Repeat("\r\n", 8<<10) // these fill the first read, so the second one is longer
 	dial(t, srv).send(emptyLines + "*40960\r\n" + strings.Repeat(bulk(""), 4096))
 	eventually(t, "it is closed", func() bool { return srv.Stats().Evicted == 1 })
@@ -109,13 +109,13 @@ func TestLinesThatWaitForAMonitorAreCounted(t *testing.T) {
 	}
 }
 
-// TestReadingAMillionArgumentsLeavesTimeForOthers: the server waits for a turn before it reads so
-// many arguments, as for other work that takes long.
+// TestReadingAMillionArgumentsLeavesTimeForOthers: the server waits for a CPU slot before it reads
+// so many arguments, as for other work that takes long.
 func TestReadingAMillionArgumentsLeavesTimeForOthers(t *testing.T) {
-	busy := turns.New(1)
+	busy := cpulimit.New(1)
 	srv := start(t, Config{Turns: busy}, newFake())
-	turn := busy.Turn()
-	turn.Take()
+	slot := busy.Slot()
+	slot.Take()
 	long, short := dial(t, srv), dial(t, srv)
 	long.send(encode(append([]string{"EXISTS"}, make([]string, 3*4096)...)...))
 	short.ask("PING", "+PONG\r\n")
@@ -123,9 +123,9 @@ func TestReadingAMillionArgumentsLeavesTimeForOthers(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := long.in.ReadByte(); err == nil {
-		t.Fatal("a long command was read although it had no turn")
+		t.Fatal("a long command was read although it had no CPU slot")
 	}
-	turn.End()
+	slot.End()
 	if err := long.conn.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}

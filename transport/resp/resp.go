@@ -43,8 +43,8 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/sys/cpulimit"
 	"github.com/raftcask/raftcask/internal/sys/network"
-	"github.com/raftcask/raftcask/internal/sys/turns"
 )
 
 // Backend answers what a session cannot answer by itself. Many sessions call it at the same time.
@@ -93,7 +93,7 @@ type Config struct {
 	MaxValueBytes int
 	// Turns limits how many connections parse commands with very many arguments at the same time,
 	// so that short commands do not wait for a processor.
-	Turns *turns.Turns
+	Turns *cpulimit.Turns
 	// MaxCommandBytes limits all arguments of one command together, with 24 bytes of overhead for
 	// each, because a command is one entry of the log. Default 32 MiB, or more if a value of
 	// MaxValueBytes needs more.

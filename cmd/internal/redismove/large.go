@@ -1,8 +1,8 @@
 package redismove
 
 // This file follows the large keys that change. Each has a goroutine, which patches the key in
-// turns. A whole turn reads all of the key, so the next one must wait. Meanwhile, short turns keep
-// the ends of a queue up to date. A key leaves only after a whole turn that no change has followed.
+// passes. A whole pass reads all of the key, so the next one must wait. Meanwhile, short passes keep
+// the ends of a queue up to date. A key leaves only after a whole pass that no change has followed.
 
 import (
 	"cmp"
@@ -17,18 +17,18 @@ import (
 const (
 	// largeBytes is the size from which a key is patched, and not replaced at each change.
 	largeBytes = 128 << 10
-	// maxUnvisited is how many large keys may wait for their first turn before a sweep waits too.
+	// maxUnvisited is how many large keys may wait for their first pass before a sweep waits too.
 	maxUnvisited = 256
-	// turnPause is the least time between two turns of a key.
-	turnPause = 100 * time.Millisecond
-	// After a whole turn, the next one waits restFactor times as long, but at most maxRest.
+	// passPause is the least time between two passes of a key.
+	passPause = 100 * time.Millisecond
+	// After a whole pass, the next one waits restFactor times as long, but at most maxRest.
 	restFactor, maxRest = 5, 30 * time.Second
 )
 
-// errOutdated ends a turn early.
+// errOutdated ends a pass early.
 var errOutdated = errors.New("the key has changed again")
 
-// patchLarge is one turn. It returns the key's type, or "" if the rounds must take the key back.
+// patchLarge is one pass. It returns the key's type, or "" if the rounds must take the key back.
 func (s *session) patchLarge(ctx context.Context, p *pair, at place, onlyEnds bool) (kind string, err error) {
 	p.outcome = func(*key, error) {} // the next round looks at the key again
 	keys, err := p.describe(ctx, []string{at.name})
@@ -64,12 +64,12 @@ type largeKeys struct {
 
 // largeKey is guarded by the lock of its largeKeys.
 type largeKey struct {
-	changed time.Time // the first change that no turn has begun with; zero if there is none
-	copying time.Time // the same for the turn that runs
+	changed time.Time // the first change that no pass has begun with; zero if there is none
+	copying time.Time // the same for the pass that runs
 	visited bool
-	kind    string    // in the last turn
-	owed    bool      // the last turn was a short one
-	due     time.Time // of the next whole turn
+	kind    string    // in the last pass
+	owed    bool      // the last pass was a short one
+	due     time.Time // of the next whole pass
 }
 
 func newLargeKeys(workers int, patch func(context.Context, *pair, place, bool) (string, error)) *largeKeys {
@@ -78,7 +78,7 @@ func newLargeKeys(workers int, patch func(context.Context, *pair, place, bool) (
 	return l
 }
 
-// has reports whether a key is here. If so, and if it has changed, the key gets another turn.
+// has reports whether a key is here. If so, and if it has changed, the key gets another pass.
 func (l *largeKeys) has(at place, changed bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -107,7 +107,7 @@ func (l *largeKeys) add(ctx context.Context, p pair, at place) {
 			case <-ctx.Done():
 				return
 			case <-l.hurry:
-			case <-time.After(turnPause):
+			case <-time.After(passPause):
 			}
 		}
 	})
@@ -122,14 +122,14 @@ func (l *largeKeys) hurried() bool {
 	}
 }
 
-// outdated reports whether the cut-over waits for a turn that will have to be repeated.
+// outdated reports whether the cut-over waits for a pass that will have to be repeated.
 func (l *largeKeys) outdated(k *largeKey) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.hurried() && !k.changed.IsZero()
 }
 
-// next gives a key the turn that it needs now, if any. It reports whether the key stays.
+// next gives a key the pass that it needs now, if any. It reports whether the key stays.
 func (l *largeKeys) next(ctx context.Context, p *pair, at place, k *largeKey) bool {
 	l.mu.Lock()
 	changed, rested := !k.changed.IsZero(), l.hurried() || time.Now().After(k.due)
@@ -140,13 +140,13 @@ func (l *largeKeys) next(ctx context.Context, p *pair, at place, k *largeKey) bo
 	}
 	l.mu.Unlock()
 	if !leaves && (whole || short) {
-		l.turn(ctx, p, at, k, !whole)
+		l.pass(ctx, p, at, k, !whole)
 	}
 	return !leaves
 }
 
-func (l *largeKeys) turn(ctx context.Context, p *pair, at place, k *largeKey, onlyEnds bool) {
-	l.slots <- struct{}{} // the other turns end with ctx
+func (l *largeKeys) pass(ctx context.Context, p *pair, at place, k *largeKey, onlyEnds bool) {
+	l.slots <- struct{}{} // the other passes end with ctx
 	l.mu.Lock()
 	k.copying, k.changed = k.changed, time.Time{}
 	l.mu.Unlock()
@@ -169,7 +169,7 @@ func (l *largeKeys) failure() error {
 	return l.mu.err
 }
 
-// unvisited counts the keys that have come before some time, and whose first turn has not ended.
+// unvisited counts the keys that have come before some time, and whose first pass has not ended.
 func (l *largeKeys) unvisited(before time.Time) (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

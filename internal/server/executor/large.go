@@ -35,7 +35,7 @@ func (r *reader) ReplyRoom() int {
 		return 0
 	}
 	if !r.building {
-		r.turn.End()
+		r.slot.End()
 		r.large.building <- struct{}{}
 		r.building = true
 	}

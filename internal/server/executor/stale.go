@@ -36,7 +36,7 @@ func (e *Executor) ExecStale(ctx context.Context, calls []command.Call, maxAge t
 	begin := time.Now()
 	e.node.NoteStaleRead()
 	age, known = e.node.Age() // taken before the read, so the data can only be newer
-	e.local.turns.Pace()
+	e.local.cpu.Pace()
 	tx := e.local.reader(e.local.group.ReadTx())
 	room := batchBytes
 	for i := 0; i < len(calls) && room > 0; i++ {

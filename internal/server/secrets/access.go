@@ -228,8 +228,8 @@ func (a *Keeper) ringLocked() secretRing {
 	return secretRing{Secrets: []string{a.secrets[0].Text()}}
 }
 
-// turn takes the next step of a rotation. The step is on disk before it takes effect.
-func (a *Keeper) turn(next *secretRing) error {
+// rotate takes the next step of a rotation. The step is on disk before it takes effect.
+func (a *Keeper) rotate(next *secretRing) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	now := a.ringLocked()

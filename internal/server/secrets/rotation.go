@@ -192,7 +192,7 @@ var stepNames = []string{"uses the old secret", "accepts the new secret too", "u
 
 // secretRequest is a request from one node to another. An empty one asks for the node's progress.
 type secretRequest struct {
-	Turn   *secretRing `json:"turn,omitempty"`   // from the leader: take this step
+	Step   *secretRing `json:"turn,omitempty"`   // from the leader: take this step
 	Rotate bool        `json:"rotate,omitempty"` // to the leader: an operator wants a change
 	Again  bool        `json:"again,omitempty"`  // the operator has asked before, so start no new change
 }
@@ -250,7 +250,7 @@ func (s *Rotator) rotate(ctx context.Context, again bool) (Rotation, error) {
 		pair := changeOf(&own, all, again)
 		if own.step(pair) == 0 { // the leader takes the first step alone, which begins the change
 			first := ringAt(1, pair)
-			if _, err := s.turnSecret(&first); err != nil {
+			if _, err := s.rotateSecret(&first); err != nil {
 				return Rotation{}, err
 			}
 			again = true // the next round continues this change
@@ -263,7 +263,7 @@ func (s *Rotator) rotate(ctx context.Context, again bool) (Rotation, error) {
 			return r, nil
 		}
 		next := ringAt(step, pair)
-		s.askMembers(ctx, behind, secretRequest{Turn: &next})
+		s.askMembers(ctx, behind, secretRequest{Step: &next})
 		r, behind, _ = judge(all, known)
 		r.Begun = again
 		if len(behind) == 0 && !r.Done { // a member has refused the step, or did not answer
@@ -370,7 +370,7 @@ func (s *Rotator) askMembers(ctx context.Context, members []*standing, req secre
 	for _, m := range members {
 		asking.Go(func() {
 			if m.RaftID == s.Node.ID() {
-				m.ring, m.err = s.turnSecret(req.Turn)
+				m.ring, m.err = s.rotateSecret(req.Step)
 				return
 			}
 			m.ring = secretRing{}
@@ -409,23 +409,23 @@ func (s *Rotator) Serve(ctx context.Context, from transport.Hello, data []byte) 
 		}
 		return json.Marshal(r)
 	}
-	if id, _, _, ok := s.Node.Group().Leader(); req.Turn != nil && (!ok || id != from.NodeID || id == s.Node.ID()) {
+	if id, _, _, ok := s.Node.Group().Leader(); req.Step != nil && (!ok || id != from.NodeID || id == s.Node.ID()) {
 		return nil, fmt.Errorf("%s does not lead, and only the leader gives out a secret", datadir.NameOf(from.NodeID))
 	}
-	ring, err := s.turnSecret(req.Turn)
+	ring, err := s.rotateSecret(req.Step)
 	if err != nil {
 		return nil, err
 	}
 	return json.Marshal(ring)
 }
 
-// turnSecret takes the next step, if there is one, and returns this node's progress.
-func (s *Rotator) turnSecret(next *secretRing) (secretRing, error) {
+// rotateSecret takes the next step, if there is one, and returns this node's progress.
+func (s *Rotator) rotateSecret(next *secretRing) (secretRing, error) {
 	if next != nil {
 		if _, err := next.parse(); err != nil {
 			return secretRing{}, err
 		}
-		if err := s.Keeper.turn(next); err != nil {
+		if err := s.Keeper.rotate(next); err != nil {
 			return secretRing{}, err
 		}
 		s.Log.Info("the cluster changes its secret", "this_node", stepNames[next.step(next.pair())])

@@ -43,12 +43,12 @@ func TestRotationGoesStepByStep(t *testing.T) {
 		for _, wrong := range []secretRing{
 			ringAt(3, []string{old.Text(), other.Text()}), ringAt(2, []string{old.Text(), other.Text()}), ringAt(3-3*(step/2), pair), {Secrets: []string{other.Text(), old.Text()}},
 		} {
-			if err := a.turn(&wrong); err == nil {
+			if err := a.rotate(&wrong); err == nil {
 				t.Errorf("at step %d it takes %+v", step, wrong)
 			}
 		}
 		ring := ringAt(step, pair)
-		if err := a.turn(&ring); err != nil {
+		if err := a.rotate(&ring); err != nil {
 			t.Fatal(err)
 		}
 		for range 2 {
@@ -140,7 +140,7 @@ func TestChangedConfigurationIsNotIgnoredInSilence(t *testing.T) {
 		go a.Watch(ctx, log, func() bool { return true })
 		for step := 1; step <= 3; step++ {
 			ring := ringAt(step, []string{old, leaked})
-			if err := a.turn(&ring); err != nil {
+			if err := a.rotate(&ring); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -203,7 +203,7 @@ func TestEditedSecretFileCutsNoNodeOff(t *testing.T) {
 		configure(right)
 		for step := 1; step <= 3; step++ {
 			ring := ringAt(step, []string{right, next})
-			if err := a.turn(&ring); err != nil {
+			if err := a.rotate(&ring); err != nil {
 				t.Fatal(err)
 			}
 		}

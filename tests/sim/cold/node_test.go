@@ -19,7 +19,7 @@ import (
 	"github.com/raftcask/raftcask/command/eval"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/server/executor"
-	"github.com/raftcask/raftcask/internal/sys/turns"
+	"github.com/raftcask/raftcask/internal/sys/cpulimit"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/tests/sim/grammar"
 )
@@ -168,7 +168,7 @@ func newNode(t *testing.T, fs vfs.FS) *node {
 		Timeout: time.Minute, EntryBytes: 512 << 10, InFlight: 1, QueueBytes: 64 << 20, MaxValueBytes: 1 << 20,
 		Doubt: func() time.Duration { return 0 }, Counters: &n.counters, Logger: quiet,
 	})
-	n.config = executor.Config{Group: n, Turns: turns.New(1), Scripts: eval.New(eval.Limits{
+	n.config = executor.Config{Group: n, CPU: cpulimit.New(1), Scripts: eval.New(eval.Limits{
 		Logger:      slog.New(slog.NewTextHandler(&n.shown, &slog.HandlerOptions{ReplaceAttr: withoutTime})),
 		Ran:         func(c command.Call, failed bool, _ time.Duration) { fmt.Fprintln(&n.shown, c.Spec.Name, failed) },
 		Administers: func(command.Caller, [][]byte) { fmt.Fprintln(&n.shown, "audit") },

@@ -140,7 +140,7 @@ func TestColdWritesDelayNoOtherWrite(t *testing.T) {
 	}
 }
 
-func TestReadThatWaitsForTheDiskHoldsNoTurn(t *testing.T) {
+func TestReadThatWaitsForTheDiskHoldsNoCPUSlot(t *testing.T) {
 	for _, read := range [][]command.Call{wide("MGET", 900, "k#"), many(1, "LRANGE l 0 -1")} {
 		vtime.Test(t, func(t *testing.T) {
 			n := newNode(t, simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {

@@ -15,7 +15,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/eval"
 	"github.com/raftcask/raftcask/internal/server/executor"
-	"github.com/raftcask/raftcask/internal/sys/turns"
+	"github.com/raftcask/raftcask/internal/sys/cpulimit"
 )
 
 type (
@@ -45,7 +45,7 @@ type Config struct {
 	GroupID  uint32
 	Peers    Peers
 	Scripts  *eval.Engine
-	Turns    *turns.Turns
+	Turns    *cpulimit.Turns
 	Accounts Accounts
 }
 
@@ -78,7 +78,7 @@ type ReadTx interface {
 
 // New adapts the parts to the interfaces of internal/server/executor, and returns its Executor.
 func New(c Config) *Executor {
-	whole := executor.Config{Self: c.Self, Group: group{c.Group}, GroupID: c.GroupID, Peers: c.Peers, Scripts: c.Scripts, Turns: c.Turns, Accounts: c.Accounts}
+	whole := executor.Config{Self: c.Self, Group: group{c.Group}, GroupID: c.GroupID, Peers: c.Peers, Scripts: c.Scripts, CPU: c.Turns, Accounts: c.Accounts}
 	if c.Node != nil {
 		whole.Node = node{c.Node}
 	}

@@ -1,4 +1,4 @@
-package turns
+package cpulimit
 
 import (
 	"runtime"
@@ -36,11 +36,11 @@ const (
 // Pace returns at once, unless this process is far behind with its work. A client's goroutine calls
 // it when it was woken, perhaps with thousands of others, and is about to compute. It holds nothing
 // afterwards, so a client that then waits for anything delays no other one.
-func (t *Turns) Pace() {
-	if t == nil {
+func (l *Limiter) Pace() {
+	if l == nil {
 		return
 	}
-	c := &t.crowd
+	c := &l.crowd
 	switch probed := c.probed.Load(); {
 	case probed == nil:
 		if c.passes.Add(1)%probeEvery == 0 && c.probed.CompareAndSwap(nil, new(time.Now())) {
@@ -57,11 +57,11 @@ func (c *crowd) wait() {
 		c.mu.Unlock()
 		return
 	}
-	turn := make(chan struct{})
-	c.waiting = append(c.waiting, turn)
+	slot := make(chan struct{})
+	c.waiting = append(c.waiting, slot)
 	c.queued.Store(true)
 	c.mu.Unlock()
-	<-turn
+	<-slot
 }
 
 // probe lets some clients go on whenever all that was ready has run. It ends when none waits.
@@ -87,8 +87,8 @@ func (c *crowd) release() (some bool) {
 		return false
 	}
 	n := min(len(c.waiting), together)
-	for _, turn := range c.waiting[:n] {
-		close(turn)
+	for _, slot := range c.waiting[:n] {
+		close(slot)
 	}
 	c.waiting = c.waiting[n:]
 	return true

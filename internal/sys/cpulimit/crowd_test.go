@@ -1,4 +1,4 @@
-package turns
+package cpulimit
 
 import (
 	"runtime"
@@ -12,7 +12,7 @@ import (
 func TestHeartbeatDoesNotStandBehindACrowd(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	const clients, work = 4000, 100 * time.Microsecond
-	turns, woken := New(1), make(chan struct{})
+	limiter, woken := New(1), make(chan struct{})
 	var asleep, all sync.WaitGroup
 	var served atomic.Int64
 	for range clients {
@@ -20,7 +20,7 @@ func TestHeartbeatDoesNotStandBehindACrowd(t *testing.T) {
 		all.Go(func() {
 			asleep.Done()
 			<-woken
-			turns.Pace()
+			limiter.Pace()
 			for began := time.Now(); time.Since(began) < work; {
 				continue
 			}

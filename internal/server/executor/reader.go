@@ -9,17 +9,17 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/txenv"
+	"github.com/raftcask/raftcask/internal/sys/cpulimit"
 	"github.com/raftcask/raftcask/internal/sys/headroom"
-	"github.com/raftcask/raftcask/internal/sys/turns"
 )
 
-// reader is the transaction of commands that read. Package turns limits how many commands read much
-// at the same time.
+// reader is the transaction of commands that read. Package cpulimit limits how many commands read
+// much at the same time.
 type reader struct {
 	ReadTx
-	turn  turns.Turn
+	slot  cpulimit.Slot
 	began time.Time // when the command first called Scan
-	bytes int       // that the command has read from collections since it last took a turn
+	bytes int       // that the command has read from collections since it last took a CPU slot
 	// fieldsAt, unless it is 0, is the time of a command that runs again because fields have expired.
 	// With a later time, it might never end on a hash in which one expires every millisecond.
 	fieldsAt int64
@@ -35,8 +35,8 @@ type reader struct {
 func (r *reader) Now() int64 { return cmp.Or(r.fieldsAt, r.ReadTx.Now()) }
 
 func (l local) reader(tx ReadTx) *reader {
-	r := &reader{turn: l.turns.Turn(), large: l.large}
-	r.Holder, r.claim.Pause = txenv.Hold(txenv.Env{Claim: &r.claim, Replies: r}), r.turn.End
+	r := &reader{slot: l.cpu.Slot(), large: l.large}
+	r.Holder, r.claim.Pause = txenv.Hold(txenv.Env{Claim: &r.claim, Replies: r}), r.slot.End
 	r.use(tx)
 	return r
 }
@@ -50,21 +50,21 @@ func (r *reader) use(tx ReadTx) {
 		}
 	}
 	if disk := diskOf(tx); disk != nil {
-		disk.SetTurn(&r.turn)
+		disk.SetSlot(&r.slot)
 		txenv.Find(r).Disk = disk
 	}
 }
 
 // evaluate runs a command that reads.
 func (l local) evaluate(r *reader, call *command.Call) command.Reply {
-	defer r.turn.End()
+	defer r.slot.End()
 	defer r.endBuilding()
 	l.large.memory().BeforeRead()
 	r.claim.Begin(l.large.memory())
 	defer r.claim.End()
 	r.began, r.bytes = time.Time{}, 0
 	if call.Spec.Is(command.Computes) {
-		r.turn.Take()
+		r.slot.Take()
 	}
 	l.observer.note(call)
 	reply := call.Run(r, l.scripts)
@@ -90,16 +90,16 @@ func (r *reader) sawDamage() bool {
 	return ok && tx.SawDamage()
 }
 
-// A command that reads a value of more than largeValue bytes takes a turn.
+// A command that reads a value of more than largeValue bytes takes a CPU slot.
 const largeValue = 1 << 20
 
 func (r *reader) Get(key []byte) ([]byte, command.Meta, bool, error) {
 	value, meta, ok, err := r.ReadTx.GetUpTo(key, largeValue)
 	if errors.Is(err, command.ErrTooMuch) {
-		if !r.claim.Queue() { // first, or a crowd would wait for its next turns with a value each
+		if !r.claim.Queue() { // first, or a crowd would wait for its next CPU slots with a value each
 			return nil, command.Meta{}, false, headroom.ErrShort
 		}
-		r.turn.Take()
+		r.slot.Take()
 		value, meta, ok, err = r.ReadTx.Get(key)
 	}
 	if !r.claim.Took(len(value)) {
@@ -108,7 +108,7 @@ func (r *reader) Get(key []byte) ([]byte, command.Meta, bool, error) {
 	if meta.Kind != keyspace.String {
 		if r.bytes += len(value) + recordCost; r.bytes > heavyBytes {
 			r.bytes = 0
-			r.turn.Take()
+			r.slot.Take()
 		}
 	}
 	return value, meta, ok, err
@@ -150,13 +150,13 @@ func (r *reader) GetAll(keys [][]byte, maxBytes int) ([][]byte, error) {
 			return values, err
 		}
 	}
-	r.turn.Take()
+	r.slot.Take()
 	return r.ReadTx.GetAll(keys, maxBytes)
 }
 
 func (r *reader) Count(keys [][]byte) (int, error) {
 	if len(keys) >= heavyKeys {
-		r.turn.Take()
+		r.slot.Take()
 	}
 	return r.ReadTx.Count(keys)
 }
@@ -194,7 +194,7 @@ func (r *reader) Scan(cursor uint64, count int, fn func(key []byte, m command.Me
 	if r.began.IsZero() {
 		r.began = time.Now()
 	} else if time.Since(r.began) > time.Millisecond {
-		r.turn.Take()
+		r.slot.Take()
 	}
 	return r.ReadTx.Scan(cursor, count, fn)
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
-	"github.com/raftcask/raftcask/internal/sys/turns"
+	"github.com/raftcask/raftcask/internal/sys/cpulimit"
 )
 
 // slowTx takes a second to count keys, and 2 ms for each page of a scan.
@@ -27,11 +27,11 @@ func (tx *slowTx) Scan(uint64, int, func(key []byte, m command.Meta)) uint64 {
 	return 0
 }
 
-// TestLongReadsTakeTurns: long reads leave processors to others, and a walk through all keys lets
+// TestLongReadsNeedACPUSlot: long reads leave processors to others, and a walk through all keys lets
 // shorter reads pass.
-func TestLongReadsTakeTurns(t *testing.T) {
+func TestLongReadsNeedACPUSlot(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
-		l := local{long: newLongCommands(0), group: newFakeGroup(), turns: turns.New(1)}
+		l := local{long: newLongCommands(0), group: newFakeGroup(), cpu: cpulimit.New(1)}
 		began := time.Now()
 		took := func(script string, pages int) time.Duration {
 			l.evaluate(l.reader(&slowTx{*newFakeTx(newFakeGroup(), false), pages}), &calls(t, script)[0])
@@ -62,14 +62,14 @@ func TestLongReadsTakeTurns(t *testing.T) {
 	})
 }
 
-// TestLargeValuesTakeTurns: two clients that read large values must not keep both processors
+// TestLargeValuesNeedACPUSlot: two clients that read large values must not keep both processors
 // busy, or the writes of all others wait.
-func TestLargeValuesTakeTurns(t *testing.T) {
+func TestLargeValuesNeedACPUSlot(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		g := newFakeGroup()
 		g.data["large"], g.data["small"] = strings.Repeat("x", largeValue+1), "x"
-		l := local{long: newLongCommands(0), group: g, turns: turns.New(1)}
-		busy := l.turns.Turn()
+		l := local{long: newLongCommands(0), group: g, cpu: cpulimit.New(1)}
+		busy := l.cpu.Slot()
 		busy.Take()
 		began := time.Now()
 		var reader sync.WaitGroup
@@ -96,7 +96,7 @@ func TestLongPipelineLetsOtherWritesPass(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		g := newFakeGroup()
 		g.fail = func(int) error { time.Sleep(20 * time.Millisecond); return nil }
-		l := local{long: newLongCommands(0), group: g, turns: turns.New(1)}
+		l := local{long: newLongCommands(0), group: g, cpu: cpulimit.New(1)}
 		var batch []command.Call
 		for range 8 {
 			batch = append(batch, calls(t, "INCR n")...)
