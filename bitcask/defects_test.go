@@ -34,7 +34,7 @@ import (
 //   - TestEveryFailedSyncPoisons: a failed sync that is tried again (ferricstore).
 //   - TestEveryFlippedByteIsNoticed: a damaged hint that loses a key (basho 46ebecd); keys from
 //     records with a bad CRC (basho 15007b6).
-//   - TestScanIsOneMomentWhileAllIsRewritten: an iterator that fails on a key deleted meanwhile
+//   - TestScanIsOneSnapshotWhileAllIsRewritten: an iterator that fails on a key deleted meanwhile
 //     (prologic); a merge that deletes what a fold (a scan) still reads (basho aab5137, 6dc6cad,
 //     de71701); a fold that blocks others, or is blocked (basho dc39004, 4e0a0ff, bdfdeac); a
 //     writer that misses its own put during a fold (basho af31ffc, fa7fa18, 091fea6).

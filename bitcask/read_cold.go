@@ -90,7 +90,7 @@ func (s *Store) withRecord(key []byte, fn func(c *disk.PageCache, seg *disk.Segm
 	return err != nil || fn(s.visible.cache, seg.Segment, it.Offset, it.Size)
 }
 
-// fetchAhead is how many values of a moment the disk reads at the same time.
+// fetchAhead is how many values of a read snapshot the disk reads at the same time.
 const fetchAhead = 128
 
 // beforeWait lets the disk read the values from the i-th on, because that one is not cached.

@@ -68,7 +68,7 @@ type pauses int
 
 func (p *pauses) Pause() { *p++ }
 
-func TestColdMomentReadsItsValuesTogether(t *testing.T) {
+func TestColdReadSnapshotFetchesItsValuesTogether(t *testing.T) {
 	db, keys := evictedStore(t)
 	m, err := db.At(keys)
 	must(t, err)

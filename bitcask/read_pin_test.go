@@ -13,8 +13,8 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
-// TestPinShowsOneMomentWhateverHappens: writes, deletes, clears, merges and Adopt go on meanwhile.
-func TestPinShowsOneMomentWhateverHappens(t *testing.T) {
+// TestPinShowsOneSnapshotWhateverHappens: writes, deletes, clears, merges and Adopt go on meanwhile.
+func TestPinShowsOneSnapshotWhateverHappens(t *testing.T) {
 	rng, s, h := seeded(t), mustOpen(t, tinyOptions(simdisk.NewMem())), &history{acked: map[string]string{}}
 	open := map[*Pin]map[string]string{}
 	for n := range 600 {

@@ -38,9 +38,9 @@ func scanStore(t *testing.T, fs vfs.FS) (*Store, map[string]string) {
 	return s, want
 }
 
-// TestScanIsOneMomentWhileAllIsRewritten: the scan's callback itself writes, so this also shows
+// TestScanIsOneSnapshotWhileAllIsRewritten: the scan's callback itself writes, so this also shows
 // that writers do not wait for a scan.
-func TestScanIsOneMomentWhileAllIsRewritten(t *testing.T) {
+func TestScanIsOneSnapshotWhileAllIsRewritten(t *testing.T) {
 	s, want := scanStore(t, simdisk.NewMem())
 	got, now := map[string]string{}, map[string]string{"another": "new"}
 	must(t, s.Scan(nil, func(key, value []byte) error {

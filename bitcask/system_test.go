@@ -74,7 +74,7 @@ func TestSystemStoreTakesWritesBesideAVirusScanner(t *testing.T) {
 	wantContents(t, copied, want)
 }
 
-func TestSystemReaderKeepsItsMomentThroughMergesAndARestart(t *testing.T) {
+func TestSystemReaderKeepsItsSnapshotThroughMergesAndARestart(t *testing.T) {
 	dir := t.TempDir()
 	s := openAt(t, dir)
 	before := overwrite(t, s, 0)

@@ -99,7 +99,7 @@ func TestWalkShowsNoTimerOfAFlushedLease(t *testing.T) {
 	}
 }
 
-func TestPinShowsTheKeysOfItsMomentAfterAFlush(t *testing.T) {
+func TestPinShowsTheKeysOfItsSnapshotAfterAFlush(t *testing.T) {
 	var before *Pin
 	s := flushedStore(t, t.TempDir(), func(s *Store) { before = s.Pin() })
 	defer before.Close()

@@ -36,7 +36,7 @@ func (v *liveData) newInterimLocked() *interim {
 }
 
 // find looks up a key. known is false unless it is one of describingKeys.
-func (in *interim) find(key []byte) (place momentPlace, known bool) {
+func (in *interim) find(key []byte) (place snapshotPlace, known bool) {
 	i := slices.IndexFunc(describingKeys, func(k []byte) bool { return bytes.Equal(k, key) })
 	if i < 0 {
 		return place, false

@@ -170,7 +170,7 @@ func (s *Store) InOrder() bool {
 
 // Step is what Walk does after it has passed a key. The zero value goes on to the next key.
 type Step struct {
-	Take bool   // add the key to the moment, so that its value can be read
+	Take bool   // add the key to the read snapshot, so that its value can be read
 	Stop bool   // end the walk
 	Seek []byte // go on with the first key that is not below this one, which must be above the present key
 }
@@ -178,7 +178,7 @@ type Step struct {
 // Walk passes the keys from the given one on to visit, in order, and at one moment. Expired keys
 // are included, nodes of collections and flushed keys are not. Commits wait meanwhile, so visit
 // must be quick and must end the walk soon. It must not call the store, or keep the key. The caller
-// must close the moment.
+// must close the read snapshot.
 func (s *Store) Walk(from []byte, visit func(key []byte, it Item) Step) (*Moment, error) {
 	return s.walk(func(o *orders) *order.Set { return &o.keys }, from, visit)
 }
@@ -208,7 +208,7 @@ func (s *Store) walk(setOf func(*orders) *order.Set, from []byte, visit func(key
 			seg := s.visible.segments[it.Segment]
 			step := visit(key, itemOf(seg, key, it))
 			if step.Take {
-				m.keys, m.places = append(m.keys, bytes.Clone(key)), append(m.places, momentPlace{it, seg})
+				m.keys, m.places = append(m.keys, bytes.Clone(key)), append(m.places, snapshotPlace{it, seg})
 			}
 			from, more = step.Seek, step.Seek != nil && !step.Stop
 			return !step.Stop && !more
@@ -282,8 +282,9 @@ const rangeStep = 512
 // Range calls fn for every live key that begins with prefix, in the order of the keys. It needs
 // Options.Ordered, and waits until the keys are sorted. An error from fn ends it and is returned.
 //
-// Range takes time only for the keys that it finds. Unlike Scan, it does not show one moment: a key
-// that is written meanwhile may have its old or its new value. fn may call the store.
+// Range takes time only for the keys that it finds. Unlike Scan, it does not show one read
+// snapshot: a key that is written meanwhile may have its old or its new value. fn may call the
+// store.
 func (s *Store) Range(prefix []byte, fn func(key, value []byte) error) error {
 	if !s.opts.Ordered || s.readOnly {
 		return fmt.Errorf("%w: use Open with Options.Ordered", ErrUnordered)
@@ -330,8 +331,8 @@ func (v *liveData) awaitOrders(ctx context.Context) bool {
 	}
 }
 
-// eachStringOf passes the live strings of a moment to fn, and closes the moment. The moment lacks the
-// pieces of a long bitmap, so fn gets the present value of such a key.
+// eachStringOf passes the live strings of a read snapshot to fn, and closes it. The snapshot lacks
+// the pieces of a long bitmap, so fn gets the present value of such a key.
 func (s *Store) eachStringOf(m *Moment, fn func(key, value []byte) error) error {
 	defer m.Close()
 	for i, key := range m.keys {

@@ -91,8 +91,8 @@ func TestWalkInTheProposerSeesPendingWrites(t *testing.T) {
 	})
 }
 
-// TestWalkShowsOneMoment: each entry moves all keys, and gives them the same value.
-func TestWalkShowsOneMoment(t *testing.T) {
+// TestWalkShowsOneSnapshot: each entry moves all keys, and gives them the same value.
+func TestWalkShowsOneSnapshot(t *testing.T) {
 	t.Parallel()
 	clustertest.InVirtualTime(t, func(t *testing.T) {
 		_, n := oneNode(t, nil)

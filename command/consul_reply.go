@@ -146,10 +146,10 @@ type ConsulSession struct {
 	Description    []byte
 }
 
-// sessionsMoment has the numbers of ConsulSessions. They must be read before the leases.
-type sessionsMoment struct{ revision, index uint64 }
+// sessionsVersion has the numbers of ConsulSessions. They must be read before the leases.
+type sessionsVersion struct{ revision, index uint64 }
 
-func (m sessionsMoment) reply(leases ...lease) Reply {
+func (m sessionsVersion) reply(leases ...lease) Reply {
 	sessions := make([]Reply, len(leases))
 	for i, l := range leases {
 		sessions[i] = Array(BulkString(l.id.String()), Int(l.ttl), Int(l.lockDelay), consulBool(l.release), Bulk(l.data), Int(int64(l.revision)))

@@ -46,7 +46,7 @@ func parseLCSOptions(args [][]byte) (o lcsOptions) {
 
 // runLCS returns the longest common subsequence of two values.
 func runLCS(tx Tx, args [][]byte) Reply {
-	if holdMoment(tx); anyCollection(tx, args[1:3]) {
+	if holdSnapshot(tx); anyCollection(tx, args[1:3]) {
 		return Err("ERR The specified keys must contain string values")
 	}
 	o := parseLCSOptions(args[3:])

@@ -28,7 +28,7 @@ type WholeEngine interface {
 	ordered
 	// ExpiredTimers returns errors.ErrUnsupported if the engine does not keep timers apart.
 	ExpiredTimers(now int64, limit int) ([][]byte, error)
-	// Pin returns nil if the engine cannot hold a moment.
+	// Pin returns nil if the engine cannot hold a read snapshot.
 	Pin() *bitcask.Pin
 	Census() keyspace.Census
 	CountKeys() bitcask.KeyCount
@@ -72,7 +72,7 @@ func whole(engine Engine) WholeEngine {
 }
 
 // partialEngine adapts an Engine of another program. Each method uses the engine's method of that
-// name. Without that method, the engine has no order, no moments and no databases.
+// name. Without that method, the engine has no order, no read snapshots and no databases.
 type partialEngine struct{ Engine }
 
 func (p partialEngine) InOrder() bool {

@@ -183,7 +183,7 @@ func (tx *interrupted) Get(key []byte) ([]byte, command.Meta, bool, error) {
 	return tx.ReadTx.Get(key)
 }
 
-func TestReadOfACollectionSeesOneMoment(t *testing.T) {
+func TestReadOfACollectionSeesOneSnapshot(t *testing.T) {
 	for _, write := range []string{"LSET jobs -1 new", "RPOP jobs 10", "DEL jobs", "FLUSHALL"} {
 		t.Run(write, func(t *testing.T) {
 			p, r := testProposer(t, nil)

@@ -76,7 +76,7 @@ func (g *garbage) addTree(trash []byte) {
 func (g *garbage) addTrash() {
 	var keys [][]byte
 	prefix := []byte(keyspace.TrashPrefix)
-	moment, err := walkEngine(g.store, prefix, prefix,
+	snapshot, err := walkEngine(g.store, prefix, prefix,
 		func(_ []byte, it bitcask.Item) bool { return it.Kind == keyspace.Trash },
 		func(key []byte, _ command.Meta) command.Step {
 			keys = append(keys, bytes.Clone(key))
@@ -85,7 +85,7 @@ func (g *garbage) addTrash() {
 	if err != nil { // the collector cannot walk either
 		return
 	}
-	moment.Close()
+	snapshot.Close()
 	for i := 0; i < len(keys) && !g.isBacklog(); i++ {
 		g.addTree(g.read(keys[i]))
 	}

@@ -18,15 +18,16 @@ func (tx *Tx) CheckLength(valueBytes int) error {
 	return nil
 }
 
-// getAllWithPieces is GetAll while no moment is held.
+// getAllWithPieces is GetAll while no read snapshot is held.
 func (tx *ReadTx) getAllWithPieces(keys [][]byte, maxBytes int) ([][]byte, error) {
 	tx.HoldMoment()
 	defer tx.ReleaseMoment()
 	return command.GetEach(tx, keys, maxBytes)
 }
 
-// lacksPieces reports whether a record is the head of a string, and the held moment may have other
-// pieces than those of this head. The record must have been live after that moment began.
+// lacksPieces reports whether a record is the head of a string, and the held read snapshot may have
+// other pieces than those of this head. The record must have been live after that read snapshot
+// began.
 func (tx *ReadTx) lacksPieces(m command.Meta) bool {
 	if m.Kind != keyspace.Pieces {
 		return false
@@ -34,9 +35,9 @@ func (tx *ReadTx) lacksPieces(m command.Meta) bool {
 	return tx.pin == nil || m.Version > tx.pin.Index
 }
 
-// holdLaterMoment prepares the next walk after one that lacked pieces, and returns the error of that
-// one.
-func (tx *ReadTx) holdLaterMoment() error {
+// holdLaterSnapshot prepares the next walk after one that lacked pieces, and returns the error of
+// that one.
+func (tx *ReadTx) holdLaterSnapshot() error {
 	tx.ReleaseMoment()
 	tx.HoldMoment()
 	return command.ErrOvertaken

@@ -148,7 +148,7 @@ func TestHTTPAPI(t *testing.T) {
 		{"SessionsHoldLocks", sessionsHoldLocks},
 		{"TransactionIsAllOrNothing", transactionIsAllOrNothing},
 		{"IndexOfATransactionLosesNoUpdate", indexOfATransactionLosesNoUpdate},
-		{"ListIsOfOneMoment", listIsOfOneMoment},
+		{"ListIsOfOneMoment", listIsOneSnapshot},
 		{"QueriesBlockUntilTheirKeysChange", queriesBlockUntilTheirKeysChange},
 		{"ChangesComeAsJSONAndAsEvents", changesComeAsJSONAndAsEvents},
 		{"IndexesFollowOnlyTheirKeys", indexesFollowOnlyTheirKeys},
@@ -350,8 +350,8 @@ func indexOfATransactionLosesNoUpdate(a *api) {
 	writers.Wait()
 }
 
-// listIsOfOneMoment: a value comes with its own flags, and a list has no half transaction.
-func listIsOfOneMoment(a *api) {
+// listIsOneSnapshot: a value comes with its own flags, and a list has no half transaction.
+func listIsOneSnapshot(a *api) {
 	var writer sync.WaitGroup
 	var done atomic.Bool
 	defer writer.Wait()

@@ -141,8 +141,8 @@ func TestWatchLeavesANodeThatIsCutOff(t *testing.T) {
 	}
 }
 
-// TestListIsOfOneMoment: a writer keeps the first and the last key equal, which are pages apart.
-func TestListIsOfOneMoment(t *testing.T) {
+// TestListIsOneSnapshot: a writer keeps the first and the last key equal, which are pages apart.
+func TestListIsOneSnapshot(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
 	awaitChanges(t, c.Leader())

@@ -143,8 +143,8 @@ func (one *levelOne) writeArchive(t *testing.T, p program, n *node, home string)
 	one.Digest = p.digestOfArchive(t, path)
 }
 
-// noteMoment notes the revision of lastKey.
-func (one *levelOne) noteMoment(t *testing.T, n *node) {
+// noteRecoveryPoint notes the revision of lastKey.
+func (one *levelOne) noteRecoveryPoint(t *testing.T, n *node) {
 	reply, err := n.client(t).Do(t.Context(), "GETREV", lastKey).Slice()
 	must(t, err)
 	one.Until = reply[1].(int64)

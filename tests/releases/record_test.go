@@ -144,7 +144,7 @@ func (p program) writeCluster(t *testing.T, home string, s *stored) {
 	if s.LevelOne != nil {
 		stopBackup = p.followBackup(t, nodes[1], filepath.Join(home, "continuous"))
 		send([]write{{Key: []byte(lastKey), Value: []byte("v")}})
-		s.LevelOne.noteMoment(t, nodes[0])
+		s.LevelOne.noteRecoveryPoint(t, nodes[0])
 		if s.LevelTwo != nil {
 			s.LevelOne.Until = beginFlush(t, nodes[0])
 		}

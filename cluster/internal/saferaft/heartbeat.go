@@ -79,15 +79,15 @@ func (t *Transport) Calling() string {
 	return ""
 }
 
-// moment is a point in time that any goroutine may read and set.
-type moment struct{ at atomic.Pointer[time.Time] }
+// atomicTime is a point in time that any goroutine may read and set.
+type atomicTime struct{ at atomic.Pointer[time.Time] }
 
-func (m *moment) SetNow() {
+func (m *atomicTime) SetNow() {
 	now := time.Now()
 	m.at.Store(&now)
 }
 
-func (m *moment) Get() time.Time {
+func (m *atomicTime) Get() time.Time {
 	if at := m.at.Load(); at != nil {
 		return *at
 	}

@@ -48,12 +48,12 @@ type Transport struct {
 	receiving    sync.WaitGroup
 	closeOnce    sync.Once
 
-	taken      moment                 // when raft's main thread last accepted a request, or read from a snapshot
+	taken      atomicTime             // when raft's main thread last accepted a request, or read from a snapshot
 	calling    atomic.Pointer[string] // see Calling
-	Heard      moment                 // when the transport last answered a heartbeat from the leader in place of raft
-	Replicated moment                 // when raft last accepted entries or a new commit index
-	Receiving  moment                 // when bytes of entries last arrived, also in the middle of a request
-	Asked      moment                 // when another node last asked whether it would get this node's vote
+	Heard      atomicTime             // when the transport last answered a heartbeat from the leader in place of raft
+	Replicated atomicTime             // when raft last accepted entries or a new commit index
+	Receiving  atomicTime             // when bytes of entries last arrived, also in the middle of a request
+	Asked      atomicTime             // when another node last asked whether it would get this node's vote
 
 	// Committed is the highest commit index that a leader has told this node.
 	Committed atomic.Uint64

@@ -54,7 +54,7 @@ func TestWeeksOfDrillsAndDisastersRestoreTheExpectedMomentOrRefuse(t *testing.T)
 		for end := time.Now().Add(35 * day); time.Now().Before(end); time.Sleep(time.Duration(1+m.rng.IntN(20)) * time.Hour) {
 			m.step()
 			m.restoreLatest()
-			m.restoreMoment()
+			m.restoreEarlierPoint()
 		}
 		if seed == 0 && len(m.outcomes) < 5 {
 			w.t.Error("some outcomes have not occurred")
@@ -152,9 +152,9 @@ func (m *weeks) restoreLatest() {
 	}
 }
 
-// restoreMoment restores an earlier moment, by its time or its revision, from the prefix or a
+// restoreEarlierPoint restores an earlier moment, by its time or its revision, from the prefix or a
 // folder.
-func (m *weeks) restoreMoment() {
+func (m *weeks) restoreEarlierPoint() {
 	c, line := m.all[max(len(m.all)-1-m.rng.IntN(3), 0)], m.line()
 	want, newest := c.moments[m.rng.IntN(len(c.moments))], line[len(line)-1]
 	until := []target{justAfter(want.at), {index: want.index, millis: latest.millis}}[m.rng.IntN(2)]

@@ -262,7 +262,7 @@ func (w *logWriter) close() error {
 	return file.Close()
 }
 
-// moment formats a time in a form that --until takes.
-func moment(millis int64) string {
+// formatTime formats a time in a form that --until takes.
+func formatTime(millis int64) string {
 	return time.UnixMilli(millis).UTC().Format("2006-01-02T15:04:05.000Z07:00")
 }

@@ -55,7 +55,7 @@ func (ff *flushFinder) look(r entrylog.Record) {
 			deleted++
 		}
 	})
-	f := flush{Revision: r.Index, Time: moment(r.Time)}
+	f := flush{Revision: r.Index, Time: formatTime(r.Time)}
 	for _, scope := range databases {
 		if scope != keyspace.LeaseScope {
 			cleared, f.Deleted = cleared || f.Deleted != "", fmt.Sprintf("database %d", scope)

@@ -66,7 +66,7 @@ func (h *continuous) surveySince(ctx context.Context, since target, scan func(lo
 		if since.index != latest.index {
 			return f.Revision < since.index
 		}
-		return f.Time < moment(since.millis) // this form sorts as the times do
+		return f.Time < formatTime(since.millis) // this form sorts as the times do
 	})
 	return c, err
 }

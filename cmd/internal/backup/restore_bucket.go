@@ -58,7 +58,7 @@ func chooseCluster(p *bucket.Prefix, until target, onlyLatest bool) (*bucket.Clu
 	tooOld := min(until.millis, chosen.End.Millis) < newest.End.Millis-newest.Keep().Milliseconds()
 	if chosen != newest && (onlyLatest || tooOld || !slices.Contains(p.Line, chosen)) {
 		return nil, until, fmt.Errorf("--until selects cluster %s, but the prefix belongs to cluster %s, with backups up to %s: "+
-			"leave --until out if it stems from an earlier restore, and otherwise restore from %s", chosen.ID, newest.ID, moment(newest.End.Millis), chosen.Address())
+			"leave --until out if it stems from an earlier restore, and otherwise restore from %s", chosen.ID, newest.ID, formatTime(newest.End.Millis), chosen.Address())
 	}
 	return chosen, until, nil
 }
@@ -135,7 +135,7 @@ func (m *mount) foresee(ctx context.Context, b bucket.Base, until target) error 
 	}
 	advice := func() string {
 		return fmt.Sprintf(`it reaches revision %d at %s, and "raftcask inspect %s" shows the moments for --until, and the flushes before them`,
-			r.index, moment(r.millis), paths.ShellWord(m.backup.dir))
+			r.index, formatTime(r.millis), paths.ShellWord(m.backup.dir))
 	}
 	var needed []bucket.Log
 	for _, l := range m.reader.Logs {

@@ -51,13 +51,13 @@ func listpackOf(items ...any) string {
 
 func raw(ms, seq uint64) string { return string(appendRawID(nil, ID{ms, seq})) }
 
-func moment(ms byte) string { return string([]byte{ms, 0, 0, 0, 0, 0, 0, 0}) }
+func timestamp(ms byte) string { return string([]byte{ms, 0, 0, 0, 0, 0, 0, 0}) }
 
 var (
 	long = strings.Repeat("x", 300)
 	// The entries 5-0 and 7-1, and a deleted one between them.
 	someEntries = "\x01" + packedString(raw(5, 0)) + listpackOf(2, 1, 1, "f", 0, 2, 0, 0, "a", 4, 3, 1, 0, "b", 4, 0, 2, 1, 1, "g", 8, 6) + "\x02\x07\x01"
-	onePending  = "\x01" + raw(5, 0) + moment(9) + "\x03"
+	onePending  = "\x01" + raw(5, 0) + timestamp(9) + "\x03"
 )
 
 // forms has the forms that Redis 7.0 does not write; transport/resp tests the others with it.
@@ -73,9 +73,9 @@ var forms = []struct {
 	{name: "sorted set in a ziplist", body: "\x0c" + ziplist("\x01a", "\x031.5", "\x01b", "\xf3", "\x01c", "\x03inf"), want: "[a 1.5] [b 2] [c +Inf]"},
 	{name: "sorted set with scores as text", body: "\x03\x03\x01c\xfe\x01b\x030.1\x01a\xff", want: "[c +Inf] [b 0.1] [a -Inf]"},
 	{name: "set in a listpack", body: "\x14" + listpackOf("a", 70000), want: "[a] [70000]", newer: true},
-	{name: "stream 1", body: "\x0f" + someEntries + "\x01\x01g\x05\x00" + onePending + "\x01\x01c" + moment(4) + "\x01" + raw(5, 0),
+	{name: "stream 1", body: "\x0f" + someEntries + "\x01\x01g\x05\x00" + onePending + "\x01\x01c" + timestamp(4) + "\x01" + raw(5, 0),
 		want: "{5 0}[f a] {7 1}[g 8] {{7 1} {0 0} 2 [{[103] {5 0} 1 [{[99] 4 4}] [{{5 0} 0 9 3}]}]}"},
-	{name: "stream 3", body: "\x15" + someEntries + "\x05\x00\x06\x00\x03" + "\x01\x01g\x05\x00\x01" + onePending + "\x01\x01c" + moment(4) + moment(2) + "\x01" + raw(5, 0),
+	{name: "stream 3", body: "\x15" + someEntries + "\x05\x00\x06\x00\x03" + "\x01\x01g\x05\x00\x01" + onePending + "\x01\x01c" + timestamp(4) + timestamp(2) + "\x01" + raw(5, 0),
 		want: "{5 0}[f a] {7 1}[g 8] {{7 1} {6 0} 3 [{[103] {5 0} 1 [{[99] 4 2}] [{{5 0} 0 9 3}]}]}", newer: true},
 }
 
@@ -143,8 +143,8 @@ func TestWrongContentsAreRefused(t *testing.T) {
 		"an entry after the last": strings.TrimSuffix("\x0f"+someEntries, "\x07\x01") + "\x07\x00\x00",
 		"a wrong length":          strings.TrimSuffix("\x0f"+someEntries, "\x02\x07\x01") + "\x03\x07\x01\x00",
 		"no owner":                group + onePending + "\x00",
-		"two owners":              group + onePending + "\x02\x01c" + moment(4) + "\x01" + raw(5, 0) + "\x01d" + moment(4) + "\x01" + raw(5, 0),
-		"owned but not pending":   group + "\x00\x01\x01c" + moment(4) + "\x01" + raw(5, 0),
+		"two owners":              group + onePending + "\x02\x01c" + timestamp(4) + "\x01" + raw(5, 0) + "\x01d" + timestamp(4) + "\x01" + raw(5, 0),
+		"owned but not pending":   group + "\x00\x01\x01c" + timestamp(4) + "\x01" + raw(5, 0),
 	} {
 		if _, err := contents(withFooter([]byte(body)), 1<<20); !errors.Is(err, ErrFormat) {
 			t.Errorf("%s: %v", name, err)

@@ -96,11 +96,11 @@ func describe(data []byte) string {
 func laterForms() map[string][]byte {
 	const redis, text = "REDIS0015", "\x00\x01k\x01v"
 	const template = "\xf2\x05\x02\x01a\x01b"
-	group := "\x01g\x07\x01\x02" + "\x02" + raw(5, 0) + moment(1) + "\x01" + raw(6, 0) + moment(0) + "\x02" +
-		"\x01\x01c" + moment(1) + moment(1) + "\x01" + raw(5, 0) + "\x01" + raw(6, 0)
+	group := "\x01g\x07\x01\x02" + "\x02" + raw(5, 0) + timestamp(1) + "\x01" + raw(6, 0) + timestamp(0) + "\x02" +
+		"\x01\x01c" + timestamp(1) + timestamp(1) + "\x01" + raw(5, 0) + "\x01" + raw(6, 0)
 	return map[string][]byte{
 		"k: a=1 b=x l: a=y b=z":                             fileOf(redis, template, "\x1e\x01k", listpackOf(5, 1, "x"), "\x20\x01l\x05\x01y\x01z"),
-		`type "array" k: v=`:                                fileOf(redis, "\x1c\x01a\x02\x01\x07\x00\x00\x01x\x09\x01", moment(3), text),
+		`type "array" k: v=`:                                fileOf(redis, "\x1c\x01a\x02\x01\x07\x00\x00\x01x\x09\x01", timestamp(3), text),
 		"[{{5 0} 0 1 1} {{6 0} -1 0 2}] <nil> {5 0}":        fileOf(redis, "\x1b\x01s", someEntries, "\x05\x00\x06\x00\x03\x01", group, "\x01\x01\x00\x00\x00"),
 		"k: v= what modules have attached":                  fileOf(redis, "\xf3\x01name\x02\x05\x00", text),
 		"k: v= what the module AAAAAAAAA keeps":             fileOf(redis, "\xf7\x01\x02\x02\x05\x01x\x00", text),

@@ -24,7 +24,7 @@ import (
 	"github.com/raftcask/raftcask/tests/sim/grammar"
 )
 
-// pagedStore is a store with a model of the page cache. Pins and moments go past the model.
+// pagedStore is a store with a model of the page cache. Read snapshots go past the model.
 type pagedStore struct {
 	*bitcask.Store
 

@@ -245,11 +245,11 @@ func (w *world) checkContinuous(seen uint64) error {
 	if rand.IntN(2) == 0 {
 		return backup{on: t, index: end}.drill()
 	}
-	return w.anyMoment().drill()
+	return w.anyRecoveryPoint().drill()
 }
 
-// anyMoment returns a moment of the continuous backup.
-func (w *world) anyMoment() backup {
+// anyRecoveryPoint returns a moment of the continuous backup.
+func (w *world) anyRecoveryPoint() backup {
 	b := &w.backups
 	return backup{on: b.continuous, index: b.spans[rand.IntN(len(b.spans))].any(), until: true}
 }

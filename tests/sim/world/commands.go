@@ -38,7 +38,7 @@ type commander struct {
 // because nobody can tell its outcome, stops them.
 type flushes struct {
 	begun, ended, applied atomic.Int32
-	last                  moment // when one was applied
+	last                  lastSeen // when one was applied
 }
 
 func sendCommands(p *program) {

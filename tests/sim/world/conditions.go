@@ -39,8 +39,8 @@ type marks struct {
 	silent   atomic.Int32 // of these, the ones that leave clients without an answer or an error
 	failures atomic.Int32 // and the ones that are not mild
 
-	stopped moment // the node has stopped in order
-	dropped moment // it has ended in another way, or the operator has disconnected its clients
+	stopped lastSeen // the node has stopped in order
+	dropped lastSeen // it has ended in another way, or the operator has disconnected its clients
 }
 
 // witness has the state of a node's witness.

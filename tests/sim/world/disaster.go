@@ -212,7 +212,7 @@ func (d *disaster) loseAll() (f founding, err error) {
 	time.Sleep(upTo(time.Second))
 	var b backup
 	if len(d.backups.spans) > 0 && rand.IntN(3) > 0 {
-		b = d.anyMoment()
+		b = d.anyRecoveryPoint()
 	} else if err = poll(healTime, func() (err error) {
 		b, err = d.takeBackup(job{}, d.shuffledAddrs(1), rand.IntN(3) == 0)
 		return err

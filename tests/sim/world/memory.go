@@ -19,8 +19,8 @@ type memory struct {
 	used  atomic.Int64 // by the leader, at its last inspection
 
 	lowest    atomic.Int64 // of all limits of the storm so far
-	limited   moment
-	farBeyond moment // the keys may have been near the second limit, which is 256 KiB higher at least
+	limited   lastSeen
+	farBeyond lastSeen // the keys may have been near the second limit, which is 256 KiB higher at least
 }
 
 // limitMemory holds the keys at about their present size for some seconds, again and again during

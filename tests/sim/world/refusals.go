@@ -11,20 +11,20 @@ import (
 	"github.com/raftcask/raftcask/tests/sim/refusal"
 )
 
-// moment is when something was last seen.
-type moment struct{ nanos atomic.Int64 }
+// lastSeen is when something was last seen.
+type lastSeen struct{ nanos atomic.Int64 }
 
-func (m *moment) note()                  { m.nanos.Store(time.Now().UnixNano()) }
-func (m *moment) since(t time.Time) bool { return m.nanos.Load() >= t.UnixNano() }
+func (m *lastSeen) note()                  { m.nanos.Store(time.Now().UnixNano()) }
+func (m *lastSeen) since(t time.Time) bool { return m.nanos.Load() >= t.UnixNano() }
 
 // causes has what can explain a refusal, besides the samples and the disks' own faults.
 type causes struct {
 	operating      atomic.Bool
-	operated       moment // the operator's last command has ended
-	leaving        moment // a node was no member, or soon none
-	damage         moment // a disk was spoiled, or failed reads
-	fullDisk       moment
-	reserveUnknown moment // a disk may have had no room for deletions
+	operated       lastSeen // the operator's last command has ended
+	leaving        lastSeen // a node was no member, or soon none
+	damage         lastSeen // a disk was spoiled, or failed reads
+	fullDisk       lastSeen
+	reserveUnknown lastSeen // a disk may have had no room for deletions
 }
 
 // noteCauses is called at each tick.

@@ -16,7 +16,7 @@ import (
 )
 
 // copies limits the copies of a run, because each takes milliseconds to start.
-type copies struct{ last, lastAhead moment }
+type copies struct{ last, lastAhead lastSeen }
 
 // These are the least times between two copies: of any disk, and of one whose log is ahead of what
 // is committed.

@@ -20,8 +20,8 @@ func TestUntilTakesTimesAsPeopleWriteThem(t *testing.T) {
 		"2026-12-26 14:09:49 PST": "", "noon": "", "03/04/2026": "", "": "", "0s": "",
 	} {
 		until, err := parseTarget(text, now)
-		if until = until.within(h); want == "" && err == nil || want != "" && (until.index != latest.index || moment(until.millis) != want) {
-			t.Errorf("%q is entry %d, time %s, %v; want %q", text, until.index, moment(until.millis), err, want)
+		if until = until.within(h); want == "" && err == nil || want != "" && (until.index != latest.index || formatTime(until.millis) != want) {
+			t.Errorf("%q is entry %d, time %s, %v; want %q", text, until.index, formatTime(until.millis), err, want)
 		}
 	}
 	restored := &continuous{bases: []base{{index: 1798294189000}}}
