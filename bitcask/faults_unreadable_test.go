@@ -52,7 +52,7 @@ var everyReader = map[string]func(t *testing.T, s *Store) error{
 }
 
 // withFailingReads runs a test for each reader, on a store whose reads fail for some time.
-func withFailingReads(t *testing.T, cause error, length time.Duration, judge func(t *testing.T, s *Store, read func() error)) {
+func withFailingReads(t *testing.T, cause error, length time.Duration, check func(t *testing.T, s *Store, read func() error)) {
 	for name, read := range everyReader {
 		t.Run(name, func(t *testing.T) {
 			vtime.Test(t, func(t *testing.T) {
@@ -61,7 +61,7 @@ func withFailingReads(t *testing.T, cause error, length time.Duration, judge fun
 				fillReplicated(t, s, 40, 0)
 				bad.Store(true)
 				defer time.AfterFunc(length, func() { bad.Store(false) }).Stop()
-				judge(t, s, func() error { return read(t, s) })
+				check(t, s, func() error { return read(t, s) })
 			})
 		})
 	}

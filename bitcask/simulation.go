@@ -11,7 +11,7 @@ import (
 )
 
 // Records calls fn for all live records at one entry, and returns the index of that entry. It
-// includes hidden keys and collections, and judges expiry as Digest does.
+// includes hidden keys and collections, and checks expiry as Digest does.
 func (s *Store) Records(fn func(c Change, version uint64)) (index uint64, err error) {
 	sc, err := s.beginScan()
 	if err != nil {

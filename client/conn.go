@@ -278,7 +278,7 @@ func (c *conn) deliver(reply any) bool {
 	}
 	call := c.flying[0]
 	if !call.left {
-		call.outcomes[call.got] = c.judge(reply)
+		call.outcomes[call.got] = c.classify(reply)
 	}
 	if call.got++; call.got < call.expected {
 		return true
@@ -291,8 +291,8 @@ func (c *conn) deliver(reply any) bool {
 	return !c.retired.Load() || len(c.flying)+len(c.queued) > 0
 }
 
-// judge decides the fate of a request from its answer.
-func (c *conn) judge(reply any) outcome {
+// classify decides the fate of a request from its answer.
+func (c *conn) classify(reply any) outcome {
 	text, failed := reply.(errorReply)
 	if !failed {
 		return outcome{fate: answered, reply: reply}

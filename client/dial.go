@@ -116,7 +116,7 @@ func (c *conn) greet(ctx context.Context, password string) (view, error) {
 			if i == 0 && password != "" && definite[code(string(text))] {
 				return view{}, undecidedLogin{text}
 			}
-			if err := judgeGreeting(greeting[i].name, string(text)); err != nil {
+			if err := checkGreeting(greeting[i].name, string(text)); err != nil {
 				return view{}, err
 			}
 		}
@@ -139,8 +139,8 @@ func (c *conn) greet(ctx context.Context, password string) (view, error) {
 	return v, nil
 }
 
-// judgeGreeting returns an error if an answer means that the connection is useless.
-func judgeGreeting(command, answer string) error {
+// checkGreeting returns an error if an answer means that the connection is useless.
+func checkGreeting(command, answer string) error {
 	switch word := code(answer); {
 	case word == "WRONGPASS":
 		return loginError{errorReply(answer)}

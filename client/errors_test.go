@@ -66,7 +66,7 @@ func TestScriptCannotPretendThatItWasNotApplied(t *testing.T) {
 		"ERR not applied: full" + outOfOrder:                  notApplied,
 		"ERR the script says: not applied: full" + outOfOrder: refused,
 	} {
-		if got := c.judge(errorReply(text)).fate; got != want {
+		if got := c.classify(errorReply(text)).fate; got != want {
 			t.Errorf("%s: %d, want %d", text, got, want)
 		}
 	}

@@ -209,8 +209,8 @@ func (o *operation) run(requests []request, outcomes []outcome) (e effort) {
 }
 
 // tooLate reports whether requests include a write that would probably get no answer in time,
-// judged by the slowest answer so far. Sending such a write would only make its outcome unknown.
-// That does a renewal no harm.
+// estimated from the slowest answer so far. Sending such a write would only make its outcome
+// unknown. That does a renewal no harm.
 func (o *operation) tooLate(requests []request, slowest time.Duration) bool {
 	return slowest > 0 && time.Until(o.deadline) <= slowest && slices.ContainsFunc(requests, request.writes) && requests[0].renewal == renewal.None
 }

@@ -151,13 +151,13 @@ func (n *Node) learnFrom(from string, x exchange, took time.Duration) {
 	case *stateAnswer:
 		report = &a.nodeReport
 		n.watermarks.hear(from, a.Marks)
-		if disk := n.watermarks.judgeRelease(from, a.MaxLevel); disk != nil && a.Disk == nil {
+		if disk := n.watermarks.checkRelease(from, a.MaxLevel); disk != nil && a.Disk == nil {
 			a.Quarantined, a.Disk, a.Impaired = true, disk, faultText(disk.Fault, disk.Detail)
 		}
 	case *statusAnswer:
 		report = &a.nodeReport
 		n.watermarks.hear(from, a.Marks)
-		if disk := n.watermarks.judgeRelease(from, a.MaxLevel); disk != nil && a.Status != nil {
+		if disk := n.watermarks.checkRelease(from, a.MaxLevel); disk != nil && a.Status != nil {
 			a.Quarantined, a.Status.Ready, a.Status.Disk, a.Status.Problem = true, false, disk, disk.String()
 		}
 	default:

@@ -42,7 +42,7 @@ func (n *Node) accepted() answerHead { return answerHead{ClusterID: n.ClusterID(
 
 func (n *Node) report() nodeReport {
 	return nodeReport{
-		delayReport: n.group.judge.report(),
+		delayReport: n.group.monitor.report(),
 		Marks:       n.watermarks.tell(),
 		Syncs:       n.group.watch.Syncs(),
 		Quarantined: n.group.quarantine.takesPart() != nil,

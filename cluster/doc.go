@@ -27,7 +27,7 @@
 //
 //	node, config, control*  the node, its settings, and its messages to the others
 //	group*                  one Raft group: its stores, the instances of raft, snapshots and time
-//	leader*                 taking office, handing over, failover, and judging the leader
+//	leader*                 taking office, handing over, failover, and the leader's health
 //	pace*                   measured times, and the limits that follow from them
 //	read*                   linearizable and stale reads at followers
 //	room*                   full disks and full memory
@@ -51,7 +51,7 @@
 // Close stops the goroutines of each owner, and waits for them:
 //
 //	Node          gossip joiner, membership loop
-//	Group         watch on the disk, pace and judge, sync of the log, snapshotter, comparison of
+//	Group         watch on the disk, pace and delays, sync of the log, snapshotter, comparison of
 //	              clocks, watchdog, requests for read indexes, saving of marks, check of snapshots
 //	raftInstance  one run of raft: leadership monitor, watches for silence, crashes, progress and full
 //	              disks, failover, proposer, completer, deadline sweeper, expiry sweep, round runner

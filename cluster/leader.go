@@ -102,14 +102,14 @@ const stuckLooks = 50
 func (s *raftInstance) watchProposer() {
 	g := s.group
 	limit := g.cfg.Timing.StallLimit / 2
-	defer g.judge.setStuck(nil)
+	defer g.monitor.setStuck(nil)
 	var last uint64
 	looks := 0
 	for wait.Tick(s.ctx, max(limit/stuckLooks, time.Millisecond)) {
 		steps, evaluating := s.proposer.Progress()
 		if !evaluating || steps != last {
 			if looks >= stuckLooks {
-				g.judge.setStuck(nil)
+				g.monitor.setStuck(nil)
 				g.log.Info("the evaluation of writes continues")
 			}
 			last, looks = steps, 0
@@ -117,7 +117,7 @@ func (s *raftInstance) watchProposer() {
 		}
 		looks++
 		if looks == stuckLooks {
-			g.judge.setStuck(fmt.Errorf("the evaluation of a write has been stuck for more than %s", limit))
+			g.monitor.setStuck(fmt.Errorf("the evaluation of a write has been stuck for more than %s", limit))
 			g.log.Error("the evaluation of a write is stuck; this node does not lead until it ends; restart the node if this lasts", "for", limit)
 		}
 	}

@@ -197,7 +197,7 @@ func (l *levels) try(ctx context.Context, s *raftInstance, need *downgrade.Need,
 	if err := l.noStray(); err != nil {
 		return "", err
 	}
-	cause, o.until = downgrade.Judge(o.present, members, l.group.clock.Now().UnixMilli())
+	cause, o.until = downgrade.Decide(o.present, members, l.group.clock.Now().UnixMilli())
 	if need != nil && o.present < need.Level && need.Level <= o.highest {
 		cause = need.By + " needs it"
 	}

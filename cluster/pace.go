@@ -15,7 +15,7 @@ import (
 //
 //   - Whoever waits for a commit waits longer, by the slack.
 //   - Elections get the time that their syncs and round trips need (saferaft.Timeouts).
-//   - A leader is judged against the others (leader_judge.go).
+//   - A leader is measured against the others (leader_health.go).
 //
 // No guarantee of safety depends on any of this.
 
@@ -82,7 +82,7 @@ func (g *Group) speeds() speeds {
 			continue
 		}
 		if peer.syncs.Count == 0 { // an earlier release tells no syncs, and most likely has the same kind of disk
-			peer.syncs.Usual, peer.delays = v.of[v.self].syncs.Usual, g.judge.report()
+			peer.syncs.Usual, peer.delays = v.of[v.self].syncs.Usual, g.monitor.report()
 			peer.delays.Unanswered = false
 		}
 		v.of[id] = peer
@@ -134,7 +134,7 @@ func (g *Group) usualCommit() time.Duration {
 func (g *Group) slowCommit() time.Duration {
 	v := g.speeds()
 	followers, _ := v.slowestOf(v.quorum()-1, v.self, slowAnswer)
-	return max(v.of[v.self].syncs.Usual, g.judge.report().SlowSyncs, followers)
+	return max(v.of[v.self].syncs.Usual, g.monitor.report().SlowSyncs, followers)
 }
 
 // farthest returns the longest round trip to a voter.
@@ -148,7 +148,7 @@ func (g *Group) keepPace() {
 		g.pace.followCommits(v, leader)
 		g.pace.followTrips(v)
 		g.timeouts.SetPace(v.electionSync(), g.pace.farthest())
-		g.judge.look(v, leader, g.pace.farthest())
+		g.monitor.look(v, leader, g.pace.farthest())
 		reads, writes := v.gaps(leader)
 		if writes > 0 && g.Level() < keyspace.LevelBinaryEntries { // the transport has no pipeline
 			writes = 0

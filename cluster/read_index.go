@@ -34,7 +34,7 @@ import (
 //   - A snapshot under a read. The engine adopts only a later state, and switches to it at one
 //     moment, as if it applied one large entry. The applied index follows the contents.
 //   - Users that have changed. The read may show what was written after its user lost the right.
-//     But then this node has applied that change too, and the dispatcher judges the read again.
+//     But then this node has applied that change too, and the dispatcher checks the read again.
 //   - A leader of a release without feature levels. Its own reads do not wait for the commit index,
 //     so they could miss what a follower has just shown. The caller must not use ReadHere below
 //     level 1. From that level on, no such node can be a member.

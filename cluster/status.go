@@ -232,7 +232,7 @@ func (n *Node) ClusterStatus(ctx context.Context) ClusterStatus {
 	out.Verdict = verdict(&out.Health, noHealth)
 	out.Zones = Zones{n.preferredZone(), criticalZones(&out.Health, n.group.zoneOf)}
 	for i := range out.Nodes {
-		out.Nodes[i].judge(&out.Health)
+		out.Nodes[i].addHealth(&out.Health)
 	}
 	slices.SortFunc(out.Nodes, func(a, b Status) int { return strings.Compare(a.ID, b.ID) })
 	out.noteLevel()
@@ -262,8 +262,8 @@ func shortReason(err error) string {
 	return err.Error()
 }
 
-// judge adds what the leader says about the node.
-func (st *Status) judge(h *Health) {
+// addHealth adds what the leader says about the node.
+func (st *Status) addHealth(h *Health) {
 	i := slices.IndexFunc(h.Nodes, func(m NodeHealth) bool { return m.RaftID == st.RaftID })
 	if i < 0 {
 		return

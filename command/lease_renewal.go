@@ -130,7 +130,7 @@ type Rights interface {
 func (c *Call) JudgeLease(ref LeaseRef, user Rights) Call {
 	return c.aboutLease(NeedsCaller, func(tx Tx) Reply {
 		if c.Spec.Is(Explicit) {
-			return c.judgeEtcdKeys(ref.describeEtcd(tx, true).KVs, user)
+			return c.authorizeEtcdKeys(ref.describeEtcd(tx, true).KVs, user)
 		}
 		for i := 0; ; i++ {
 			key, _, found := fetch(tx, keyspace.Member(ref.id[:], i))
@@ -141,7 +141,7 @@ func (c *Call) JudgeLease(ref LeaseRef, user Rights) Call {
 	})
 }
 
-func (c *Call) judgeEtcdKeys(keys []mvcc.KeyValue, user Rights) Reply {
+func (c *Call) authorizeEtcdKeys(keys []mvcc.KeyValue, user Rights) Reply {
 	use := mvcc.Request{Verb: mvcc.Put}
 	if mvcc.VerbOf(c.Args[2]) == mvcc.TimeToLive {
 		use.Verb = mvcc.Range

@@ -64,7 +64,7 @@ func (f *filler) end() {
 func (f *filler) begin(e *entry, late int, flight time.Duration) {
 	answered := len(e.spans)
 	if f.wanted > 0 {
-		f.judge(4*answered >= 3*f.wanted && 4*late <= answered)
+		f.adjustBackoff(4*answered >= 3*f.wanted && 4*late <= answered)
 	}
 	f.wanted = 0
 	switch {
@@ -77,8 +77,8 @@ func (f *filler) begin(e *entry, late int, flight time.Duration) {
 	}
 }
 
-// judge adjusts the back-off after a wait.
-func (f *filler) judge(paid bool) {
+// adjustBackoff adjusts the back-off after a wait.
+func (f *filler) adjustBackoff(paid bool) {
 	if paid {
 		f.backoff /= 2
 		return

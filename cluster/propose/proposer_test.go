@@ -634,30 +634,30 @@ func TestTimeNeverGoesBack(t *testing.T) {
 	}
 }
 
-// TestWriteIsNotJudgedByATimeBeforeItsCall: two writes share an entry, and time passes between
+// TestWriteNeverUsesATimeBeforeItsCall: two writes share an entry, and time passes between
 // them. A read in between has seen a key expire, so the second write must see it expired, too.
-func TestWriteIsNotJudgedByATimeBeforeItsCall(t *testing.T) {
+func TestWriteNeverUsesATimeBeforeItsCall(t *testing.T) {
 	clock := clockAt(5_000)
 	p, _ := testProposerAt(t, clock.now, nil)
 	var second chan error
-	var judged int64
+	var checked int64
 	first := do(p, func(tx *Tx, _ int) {
 		clock.Store(5_007)
-		second = do(p, func(tx *Tx, _ int) { judged = tx.Now() })
+		second = do(p, func(tx *Tx, _ int) { checked = tx.Now() })
 		for p.queue.empty() {
 			time.Sleep(time.Millisecond)
 		}
 	})
 	mustAll(t, first)
 	mustAll(t, second)
-	if judged != 5_007 {
-		t.Errorf("a write that was called at 5007 was judged by the time %d", judged)
+	if checked != 5_007 {
+		t.Errorf("a write that was called at 5007 used the time %d", checked)
 	}
 }
 
-// TestReadOfSeveralKeysIsJudgedByTheTimeOfItsState: a key expires after the transaction began and
+// TestReadOfSeveralKeysUsesTheTimeOfItsState: a key expires after the transaction began and
 // before it counts the keys. The key must not be counted.
-func TestReadOfSeveralKeysIsJudgedByTheTimeOfItsState(t *testing.T) {
+func TestReadOfSeveralKeysUsesTheTimeOfItsState(t *testing.T) {
 	clock := clockAt(1_000)
 	p, r := testProposerAt(t, clock.now, nil)
 	mustAll(t, do(p, func(tx *Tx, _ int) { _ = tx.Put([]byte("k"), []byte("v"), 1_100) }))

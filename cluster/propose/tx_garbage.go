@@ -1,6 +1,6 @@
 package propose
 
-// This file judges whether waiting for garbage can help a write at the limit on memory. A write
+// This file checks whether waiting for garbage can help a write at the limit on memory. A write
 // that waits holds up the later commands of its connection, also the reads. If it waited for a
 // trickle of garbage, a shared connection would advance only as fast as keys expire.
 

@@ -9,7 +9,7 @@ func (c *Client) Etcd() acl.Etcd { return c.who.users.Etcd() }
 // In a renewal of many leases, those without that right look as if they had ended.
 func (c *Client) MayRenew(args [][]byte) bool {
 	call := callOf(args)
-	return c.d.judgeLeases(&call, c.who.user) == nil
+	return c.d.authorizeLeases(&call, c.who.user) == nil
 }
 
 // Audit logs a call that copies all keys, and that a front end answers without a command.

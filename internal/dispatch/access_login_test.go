@@ -74,8 +74,8 @@ func TestNoWayLeadsToAReservedKey(t *testing.T) {
 	}
 }
 
-// TestRequestThatWaitedIsJudgedAgain: a queued or blocked command must not outlive its rights.
-func TestRequestThatWaitedIsJudgedAgain(t *testing.T) {
+// TestRequestThatWaitedIsAuthorizedAgain: a queued or blocked command must not outlive its rights.
+func TestRequestThatWaitedIsAuthorizedAgain(t *testing.T) {
 	b := newFake("")
 	c := connect(t, newDispatcher(Config{}, b))
 	set, get, list := c.admit("SET k v"), c.admit("GET k"), c.admit("ACL LIST")

@@ -1,6 +1,6 @@
 package dispatch
 
-// This file has what a node does about renewals before it passes them on: it judges the right to a
+// This file has what a node does about renewals before it passes them on: it checks the right to a
 // lease's keys, and says how long a renewal may wait.
 
 import (
@@ -59,7 +59,7 @@ func (c *Client) usersKnownSoon() bool {
 }
 
 // LeaseTime returns the time to live of the first lease that a command would renew, or 0 if this
-// node does not know the lease. It judges no rights, so the client must not learn the result.
+// node does not know the lease. It checks no rights, so the client must not learn the result.
 func (c *Client) LeaseTime(args [][]byte) (ttl time.Duration) {
 	call := callOf(args)
 	if leases, _ := call.Leases(); len(leases) > 0 {
@@ -77,24 +77,24 @@ func callOf(args [][]byte) command.Call {
 
 var errLeaseKeys = command.Err("NOPERM No permissions to access the keys of the lease")
 
-// judgeLeases refuses a call that renews or revokes a lease, if the user has lost the right to its
-// keys. Otherwise taking a right away would not take a lock away. From a renewal of many leases, it
-// only removes such ones. A put with one of etcd's leases needs the same right.
+// authorizeLeases refuses a call that renews or revokes a lease, if the user has lost the right to
+// its keys. Otherwise taking a right away would not take a lock away. From a renewal of many
+// leases, it only removes such ones. A put with one of etcd's leases needs the same right.
 //
 // This node's data may be old. But it comes from the same log as the users, so it has the keys that
 // a lease had when the right was lost.
-func (d *Dispatcher) judgeLeases(call *command.Call, user *acl.User) *command.Reply {
+func (d *Dispatcher) authorizeLeases(call *command.Call, user *acl.User) *command.Reply {
 	if !call.Spec.Is(command.NeedsCaller) || user == nil || user.Unlimited() {
 		return nil
 	}
-	judged := *call // JudgeLease keeps its receiver; without the copy, every command would be allocated
+	authorized := *call // JudgeLease keeps its receiver; without the copy, every command would be allocated
 	leases, revokes := call.Leases()
 	var denied []command.LeaseRef
 	for _, lease := range leases {
 		if !revokes && d.keepers.has(keeper{user, lease}) {
 			continue
 		}
-		switch lost := d.backend.Peek(judged.JudgeLease(lease, user)); {
+		switch lost := d.backend.Peek(authorized.JudgeLease(lease, user)); {
 		case revokes && lost.Cause() == command.CauseUnordered:
 			return &lost
 		case revokes && lost.Int() == 0:
@@ -123,7 +123,7 @@ type keeper struct {
 	lease command.LeaseRef
 }
 
-// keepers remembers what judgeLeases has allowed, because a lease may have 100,000 keys.
+// keepers remembers what authorizeLeases has allowed, because a lease may have 100,000 keys.
 type keepers struct {
 	mu    sync.Mutex
 	known map[keeper]struct{}

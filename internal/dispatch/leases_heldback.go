@@ -138,7 +138,7 @@ func (c *Client) heldBackCalls() (calls []command.Call) {
 	}
 	for id, arrived := range h.arrived {
 		call := callOf(append(bytes.Fields([]byte("LEASE RENEW")), []byte(id)))
-		if time.Since(arrived) < heldBackTime && user.Check(call.Spec, call.Args) == nil && c.d.judgeLeases(&call, user) == nil {
+		if time.Since(arrived) < heldBackTime && user.Check(call.Spec, call.Args) == nil && c.d.authorizeLeases(&call, user) == nil {
 			calls = append(calls, call.By(command.Caller{User: user.Name, Limited: !user.Unlimited(), Addr: c.from.Addr.String(), ID: user.ID}))
 		}
 	}

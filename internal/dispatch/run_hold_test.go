@@ -232,7 +232,7 @@ func TestOnlyRefusalsThatPassAreHeld(t *testing.T) {
 	}
 }
 
-func TestHeldCommandIsJudgedByTheUsersAfterTheElection(t *testing.T) {
+func TestHeldCommandIsAuthorizedByTheUsersAfterTheElection(t *testing.T) {
 	for change, want := range map[string]string{
 		"ACL SETUSER other on": "OK", "ACL SETUSER u -set": tryAgain, "ACL DELUSER u": tryAgain,
 	} {

@@ -19,7 +19,7 @@ func (b *catchingUp) Exec(ctx context.Context, calls []command.Call) []command.R
 	return b.fake.Exec(ctx, calls)
 }
 
-func TestReadIsJudgedByTheUsersThatItsDataHas(t *testing.T) {
+func TestReadIsAuthorizedByTheUsersThatItsDataHas(t *testing.T) {
 	b := &catchingUp{fake: newFake(""), rules: "other on"}
 	c := connect(t, newDispatcher(Config{}, b))
 	c.ask("GET secret", "(nil)")

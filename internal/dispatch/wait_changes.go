@@ -52,7 +52,7 @@ func (c *Client) changes(r Request) (reply command.Reply) {
 	if refused != nil {
 		return *refused
 	}
-	// The rights are judged after the events were read, so no event is newer than these rights.
+	// The rights are checked after the events were read, so no event is newer than these rights.
 	// Users and events come from the same log, so the leader need not be asked for the users.
 	c.Look()
 	if refused := c.Readmit(&r); refused != nil {

@@ -202,7 +202,7 @@ func (r *round) send(through int64) error {
 	if r.passTurn(); len(r.deliveries) == 0 {
 		return nil
 	}
-	if err := r.judge(); err != nil {
+	if err := r.reauthorize(); err != nil {
 		return err
 	}
 	header := r.header(through)

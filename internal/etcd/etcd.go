@@ -4,9 +4,9 @@
 //	go port.Serve()
 //	defer port.Close()
 //
-// It is a front end like the others. A call becomes the command ETCD, which the dispatcher judges
+// It is a front end like the others. A call becomes the command ETCD, which the dispatcher checks
 // and runs; package mvcc has the keys. Only events and snapshots are read from this node's data
-// directly, as the events of CHANGES are. The dispatcher judges the user again before any is sent.
+// directly, as the events of CHANGES are. The dispatcher checks the user again before any is sent.
 //
 // # Users
 //

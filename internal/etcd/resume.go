@@ -63,7 +63,7 @@ func (s *stream) passCompaction(w *watch, from, compacted int64, reason string) 
 	if len(quiet.First) == 0 {
 		return nil
 	}
-	if err := s.judge(); err != nil || w.in == nil {
+	if err := s.reauthorize(); err != nil || w.in == nil {
 		s.unsent = err != nil
 		return err
 	}

@@ -21,7 +21,7 @@ type stream struct {
 	sub     *subscription
 	watches map[int64]*watch
 	lastID  int64 // the ids below it have been given out
-	logins  int   // session.logins when the watches were judged
+	logins  int   // session.logins when the watches were checked
 	began   time.Time
 
 	// The watches that have had all events before the revision sub.next, and the others.
@@ -264,10 +264,10 @@ func (s *stream) cancel(w *watch, why *pb.WatchResponse) error {
 	return s.wire.send(why)
 }
 
-// judge ends the watches that the user may no longer have. It must be called after events were read,
-// and before they are sent. Users and events come from the same log, so no event is then newer than
-// the rights.
-func (s *stream) judge() error {
+// reauthorize ends the watches that the user may no longer have. It must be called after events
+// were read, and before they are sent. Users and events come from the same log, so no event is then
+// newer than the rights.
+func (s *stream) reauthorize() error {
 	if err := s.logIn(); err != nil || s.logins == s.session.logins {
 		return err
 	}
@@ -325,7 +325,7 @@ func (s *stream) upToDate() bool { return s.sub.next > s.sub.seen && s.sub.next 
 // at a later revision: the client would resume it too early.
 func (s *stream) reportProgress() error {
 	s.asked = false
-	if err := s.judge(); err != nil {
+	if err := s.reauthorize(); err != nil {
 		return err
 	}
 	for _, w := range s.watches {
@@ -341,7 +341,7 @@ func (s *stream) reportProgress() error {
 
 // tick tells the quiet watches that have asked for it how far they are.
 func (s *stream) tick() error {
-	if err := s.judge(); err != nil || s.progressing == 0 {
+	if err := s.reauthorize(); err != nil || s.progressing == 0 {
 		return err
 	}
 	s.sub.look(0)

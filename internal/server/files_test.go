@@ -186,7 +186,7 @@ func TestLogAndDoctorNameTheSettingsThatHaveNoEffect(t *testing.T) {
 		f.awaitWhole()
 		time.Sleep(10 * time.Second)
 		findings := func() string {
-			return fmt.Sprint(doctor.Judge(doctor.Answer{Members: f.leader().node().Members(f.t.Context())}).Findings)
+			return fmt.Sprint(doctor.Check(doctor.Answer{Members: f.leader().node().Members(f.t.Context())}).Findings)
 		}
 		if got := findings(); strings.Contains(got, "no effect") || strings.Contains(got, "not used") || strings.Contains(got, "has changed") {
 			f.t.Errorf("before any change: %s", got)

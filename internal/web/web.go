@@ -16,7 +16,7 @@
 //     it has reached an address on which that port listens.
 //   - No page of another site has sent the request. Browsers add certificates and Basic
 //     credentials by themselves, so this does not depend on the login.
-//   - The client has logged in, and the dispatcher judges each of its commands.
+//   - The client has logged in, and the dispatcher checks each of its commands.
 //   - If its user needs no password, the client runs on this machine or has a certificate, and it
 //     calls the node by a name that no outsider controls. Otherwise any site could point its own
 //     name at the node, and the browser would take the node for a part of that site. A browser

@@ -499,7 +499,7 @@ func TestRevokedPasswordRunsNothingSentAtOnce(t *testing.T) {
 }
 
 // TestCommandsAfterSetuserRun: a pipeline or transaction may make several users. Each command is
-// judged by the users that the commands before it have left.
+// checked against the users that the commands before it have left.
 func TestCommandsAfterSetuserRun(t *testing.T) {
 	c := dial(t, start(t, Config{}, newWithUsers("")))
 	c.send("ACL SETUSER a on\r\nACL SETUSER b on\r\nSET k v\r\nACL SETUSER default -set\r\nSET k w\r\nGET k\r\n")

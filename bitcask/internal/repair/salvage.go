@@ -133,7 +133,7 @@ func (sv *Salvager) Load() error {
 	for id := range sv.entered {
 		sv.enterHint(sv.files[id])
 	}
-	sv.judgeLost()
+	sv.reportLost()
 	if sv.inDoubt {
 		sv.Report.Warnings = append(sv.Report.Warnings,
 			fmt.Sprintf("the entries after entry %d (%d in all) may not be committed: their values were copied, because they may have been acknowledged; their deletes were ignored", sv.limit, sv.beyond))
@@ -471,8 +471,8 @@ func after(version uint64, at keydir.Position, otherVersion uint64, other keydir
 	return version > otherVersion || (version == otherVersion && at.Segment == other.Segment && at.Offset > other.Offset)
 }
 
-// judgeLost adds the lost values to the report, except those that a newer record replaced.
-func (sv *Salvager) judgeLost() {
+// reportLost adds the lost values to the report, except those that a newer record replaced.
+func (sv *Salvager) reportLost() {
 	for key, l := range sv.lost {
 		have, ok := sv.keys.Get([]byte(key))
 		if ok && have.Version >= l.Index && (have.Version > l.Index || disk.SegmentName(sv.dir, have.Segment) != l.File || int64(have.Offset) > l.Offset) {

@@ -41,7 +41,7 @@ const (
 	versionCount           = 6    // the lowest, highest and present version of two protocols
 )
 
-// screen judges the messages that arrive at the gossip port.
+// screen checks the messages that arrive at the gossip port.
 type screen struct {
 	ring    *memberlist.Keyring   // nil: gossip is not encrypted
 	onProbe func(from, to string) // gets the ids in each ping by UDP whose sender has the secret
@@ -70,7 +70,7 @@ func (s screen) packet(b []byte) error {
 	return s.part(b, 0)
 }
 
-// part judges the contents of a packet, or a part of a compound message.
+// part checks the contents of a packet, or a part of a compound message.
 func (s screen) part(b []byte, depth int) error {
 	if len(b) == 0 {
 		return io.ErrUnexpectedEOF
@@ -92,7 +92,7 @@ func (s screen) part(b []byte, depth int) error {
 	return fmt.Errorf("unexpected type %d", b[0])
 }
 
-// compound judges a count of one byte, as many lengths of two bytes, and the parts.
+// compound checks a count of one byte, as many lengths of two bytes, and the parts.
 func (s screen) compound(b []byte, depth int) error {
 	if depth == maxCompoundDepth {
 		return errors.New("compound messages are nested too deeply")
@@ -158,7 +158,7 @@ func screenPlain(r io.Reader, decompressed bool) error {
 	return fmt.Errorf("unexpected type %d", kind[0])
 }
 
-// screenState judges the list of all nodes that the sender knows.
+// screenState checks the list of all nodes that the sender knows.
 func screenState(r io.Reader) error {
 	header, err := readRecord(r)
 	if err != nil {

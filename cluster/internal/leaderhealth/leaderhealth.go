@@ -2,7 +2,7 @@
 // leader that is silent. This package also replaces one that answers, but gets much less done than
 // a majority would without it.
 //
-//	verdict := leaderhealth.Judge(leaderhealth.State{Leader: self, Others: voters, Quorum: 2, Stall: 2 * time.Second})
+//	verdict := leaderhealth.Check(leaderhealth.State{Leader: self, Others: voters, Quorum: 2, Stall: 2 * time.Second})
 //	if verdict.Cause != leaderhealth.None { … } // hand over to verdict.Target, or stop the heartbeats
 //
 // The rule compares times: how long the leader makes a write wait, and how long the best other
@@ -86,7 +86,7 @@ const (
 // seem faster. A probe that fits into their burst is no proof of that.
 func (c Cause) RestsOnRates() bool { return c == SlowLinks || c == SlowCommits }
 
-// Verdict is the result of Judge. A leader that must go hands over to Target. If Target is empty, it
+// Verdict is the result of Check. A leader that must go hands over to Target. If Target is empty, it
 // stops its heartbeats.
 type Verdict struct {
 	Cause  Cause
@@ -107,8 +107,8 @@ const (
 	CommitMargin = 500 * time.Millisecond
 )
 
-// Judge decides whether a leader must go.
-func Judge(c State) Verdict {
+// Check decides whether a leader must go.
+func Check(c State) Verdict {
 	l := c.Leader
 	if l.Stuck {
 		return Verdict{Cause: Stuck}

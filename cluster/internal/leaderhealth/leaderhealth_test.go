@@ -123,7 +123,7 @@ func (w world) bestWithout(old int) time.Duration {
 func TestLeaderGoesOnlyIfAMajorityDoesMuchBetterWithoutIt(t *testing.T) {
 	causes := map[Cause]int{}
 	eachSmallWorld(func(w world) {
-		v, now := Judge(w.observe(0)), w.commit(0, -1)
+		v, now := Check(w.observe(0)), w.commit(0, -1)
 		causes[v.Cause]++
 		next := w.bestWithout(0)
 		for i := range w.nodes {
@@ -144,7 +144,7 @@ func TestLeaderGoesOnlyIfAMajorityDoesMuchBetterWithoutIt(t *testing.T) {
 
 func TestLeaderThatCommitsNothingGoesIfAMajorityCould(t *testing.T) {
 	eachSmallWorld(func(w world) {
-		if w.commit(0, -1) == forever && w.bestWithout(0) < forever && Judge(w.observe(0)).Cause == None {
+		if w.commit(0, -1) == forever && w.bestWithout(0) < forever && Check(w.observe(0)).Cause == None {
 			t.Fatalf("%+v: the leader stays", w)
 		}
 	})
@@ -153,7 +153,7 @@ func TestLeaderThatCommitsNothingGoesIfAMajorityCould(t *testing.T) {
 func TestSlowLeaderGoesIfAMajorityIsFastAndConnected(t *testing.T) {
 	eachSmallWorld(func(w world) {
 		whole := !slices.Contains(slices.Collect(maps.Values(w.narrow)), true)
-		if whole && w.commit(0, -1) > 7*w.bestWithout(0)+25*ms && Judge(w.observe(0)).Cause == None {
+		if whole && w.commit(0, -1) > 7*w.bestWithout(0)+25*ms && Check(w.observe(0)).Cause == None {
 			t.Fatalf("%+v: the leader stays", w)
 		}
 	})
@@ -161,7 +161,7 @@ func TestSlowLeaderGoesIfAMajorityIsFastAndConnected(t *testing.T) {
 
 func TestTransferTargetCutsNobodyOffAndDoesNotHandBack(t *testing.T) {
 	eachSmallWorld(func(w world) {
-		v := Judge(w.observe(0))
+		v := Check(w.observe(0))
 		for target := range w.nodes {
 			if v.Target != fmt.Sprint(target) {
 				continue
@@ -171,7 +171,7 @@ func TestTransferTargetCutsNobodyOffAndDoesNotHandBack(t *testing.T) {
 					t.Fatalf("%+v: %+v cuts node %d off", w, v, i)
 				}
 			}
-			if back := Judge(w.observe(target)); back.Target == "0" {
+			if back := Check(w.observe(target)); back.Target == "0" {
 				t.Fatalf("%+v: %+v, and then %+v", w, v, back)
 			}
 		}
@@ -213,7 +213,7 @@ func TestVerdicts(t *testing.T) {
 		if test.change != nil {
 			test.change(&c)
 		}
-		if got := Judge(c); got != test.want {
+		if got := Check(c); got != test.want {
 			t.Errorf("%s: %+v, want %+v", test.name, got, test.want)
 		}
 	}
@@ -255,7 +255,7 @@ func TestDelaysRecurSteadilyOrInBursts(t *testing.T) {
 	}
 }
 
-func TestLeaderWhoseBytesArriveAtAMajorityIsJudgedByRates(t *testing.T) {
+func TestLeaderWhoseBytesArriveAtAMajorityIsMeasuredByRates(t *testing.T) {
 	for _, c := range []struct {
 		receiving int
 		links     time.Duration
@@ -266,7 +266,7 @@ func TestLeaderWhoseBytesArriveAtAMajorityIsJudgedByRates(t *testing.T) {
 		for i := range 4 {
 			all.Others = append(all.Others, Voter{ID: fmt.Sprint(i + 1), Links: links, Receiving: i < c.receiving})
 		}
-		if got := Judge(all).Cause; got != c.want || got.RestsOnRates() != (got == SlowLinks) {
+		if got := Check(all).Cause; got != c.want || got.RestsOnRates() != (got == SlowLinks) {
 			t.Errorf("%+v: got cause %d", c, got)
 		}
 	}

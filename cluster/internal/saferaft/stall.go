@@ -9,7 +9,7 @@ import (
 
 // DiskWatch is the watch on the disk, and a switch for this node's messages. In raft, a leader
 // whose disk hangs still sends heartbeats, and so keeps a leadership that it cannot use
-// (hashicorp/raft#503, #614). Here the owner judges the times, and can stall the node.
+// (hashicorp/raft#503, #614). Here the owner checks the times, and can stall the node.
 type DiskWatch struct {
 	*disklog.Watch
 	stalled atomic.Pointer[error]

@@ -125,7 +125,7 @@ func inspectCluster(ctx context.Context, r *bucket.Reader, src origin) (c conten
 	return c, err
 }
 
-// inspectRecent reads the log from a moment on. It judges the base before that moment, and the log
+// inspectRecent reads the log from a moment on. It checks the base before that moment, and the log
 // in between, by their listings.
 func inspectRecent(ctx context.Context, r *bucket.Reader, src origin, since target) (c contents, err error) {
 	all := outline(r.Cluster)

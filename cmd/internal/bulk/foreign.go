@@ -104,7 +104,7 @@ func foreignDirectory(dir string) string {
 	return ""
 }
 
-// inspection judges one file of a tree by its bytes, and those of the archives in it.
+// inspection checks one file of a tree by its bytes, and those of the archives in it.
 type inspection struct {
 	hasUsers bool     // of Redis
 	spent    [4]int64 // the unpacked bytes, by the depth of nesting; it reads maxValueBytes at each

@@ -59,7 +59,7 @@ func (p *dumpParser) json() (err error) {
 		p.warnf("these fields are left out: %.40q", p.unknown)
 	}
 	p.format = cmp.Or(p.format, p.asked, formatLines)
-	return p.judgeBase64()
+	return p.checkBase64()
 }
 
 // exportedMap matches the beginning of a map that export has written, whatever its keys are called.
@@ -357,7 +357,7 @@ func (b *base64Values) notePlain(value []byte) {
 	}
 }
 
-func (p *dumpParser) judgeBase64() error {
+func (p *dumpParser) checkBase64() error {
 	switch b := p.encoded; {
 	case p.asked != "":
 	case b.word != "" && !b.flags:

@@ -80,7 +80,7 @@ func (s *sourceFile) eachPart(ctx context.Context, prefix string, maxValue int, 
 		return err
 	}
 	asked := ""
-	if s.exported == formatConsul { // one part must not be judged by whether its values are text
+	if s.exported == formatConsul { // one part must not be classified by whether its values are text
 		asked = formatConsul
 	}
 	parts, last := partReader{in: in, format: s.exported}, ""

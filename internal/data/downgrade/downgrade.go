@@ -60,9 +60,9 @@ const (
 	timeIsUp    = "seven days have passed since the last node was upgraded"
 )
 
-// Judge returns why the level must rise now. If it must not, Judge returns when it will. Times are
+// Decide returns why the level must rise now. If it must not, Decide returns when it will. Times are
 // in ms of the cluster's clock.
-func Judge(level int, members []Member, now int64) (cause string, until int64) {
+func Decide(level int, members []Member, now int64) (cause string, until int64) {
 	born, founded, since := level == 0, false, int64(0)
 	for _, m := range members {
 		if m.Promised > level { // the earlier version refuses that directory already

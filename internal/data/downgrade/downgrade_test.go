@@ -24,7 +24,7 @@ func TestWhenTheDowngradeWindowCloses(t *testing.T) {
 		"new nodes have replaced 0.2":  {0, []Member{born(false), born(false)}, "", 7},
 		"a founder was held at 5":      {5, []Member{born(true), born(true)}, "", 7},
 	} {
-		cause, until := Judge(c.level, c.members, now)
+		cause, until := Decide(c.level, c.members, now)
 		if cause != c.cause || cause == "" && until != now+c.daysLeft*day {
 			t.Errorf("%s: %q, and %d ms left; want %q, and %d days", name, cause, until-now, c.cause, c.daysLeft)
 		}

@@ -73,7 +73,7 @@ func (s *store) saveLease(l *lease) {
 	must(s.records.Put(leaseKey(l.id), c.b)) // it replaces itself, so it does not count as written
 }
 
-// ErrKeysChanged refuses a request whose node has judged other keys than the lease has now.
+// ErrKeysChanged refuses a request whose node has checked other keys than the lease has now.
 const ErrKeysChanged Error = "raftcask: the keys of the lease have just changed; try again"
 
 // Fingerprint stands for the keys in the Result of TimeToLive.
@@ -86,9 +86,9 @@ func Fingerprint(keys []KeyValue) []byte {
 	return sum.Sum(nil)
 }
 
-// runLease leaves it to the client's node to judge the right to a lease's keys. That node may lag.
+// runLease leaves it to the client's node to check the right to a lease's keys. That node may lag.
 // So a request that would delete or show the keys of another user's lease must have the Fingerprint
-// of the judged ones.
+// of the checked ones.
 func (s *store) runLease(r *Request, user string) Result {
 	own := func(l *lease) bool { return r.AnyOwner || user != "" && string(l.owner) == user }
 	switch r.Verb {
@@ -116,7 +116,7 @@ func (s *store) runLease(r *Request, user string) Result {
 		return Result{TTL: -1}
 	case r.Verb == Revoke:
 		if !own(l) && l.live() {
-			checkJudged(r, s.keysOf(l))
+			checkAuthorized(r, s.keysOf(l))
 			l = s.findLease(r.Lease) // keysOf may have buried keys
 		}
 		return Result{More: s.revoke(l, r.Left != 0)}
@@ -124,7 +124,7 @@ func (s *store) runLease(r *Request, user string) Result {
 	result := Result{GrantedTTL: l.ttl, TTL: min(max(s.deadlineOf(l)-s.records.Now(), 0)/1000, l.ttl)}
 	if r.WithKeys {
 		if result.KVs = s.keysOf(l); !own(l) {
-			checkJudged(r, result.KVs)
+			checkAuthorized(r, result.KVs)
 		}
 	}
 	s.checkLease(r.Lease)
@@ -138,7 +138,7 @@ func (s *store) keysOf(l *lease) (keys []KeyValue) {
 	return keys
 }
 
-func checkJudged(r *Request, keys []KeyValue) {
+func checkAuthorized(r *Request, keys []KeyValue) {
 	switch {
 	case len(r.Key) == 0:
 		must(ErrDenied)

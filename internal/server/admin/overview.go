@@ -27,7 +27,7 @@ func (s *Commands) overview(_ context.Context, args [][]byte) (any, error) {
 	o := overview{Overview: s.Timeline.Overview(now, after), Findings: []doctor.Finding{}}
 	if o.At != 0 {
 		// The reports were collected at an earlier time, so Asked stays zero.
-		o.Findings = doctor.Judge(doctor.Answer{Members: o.Cluster, Answered: now}).Findings
+		o.Findings = doctor.Check(doctor.Answer{Members: o.Cluster, Answered: now}).Findings
 	}
 	return o, nil
 }

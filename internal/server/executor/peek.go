@@ -9,7 +9,7 @@ import (
 
 // Peek evaluates a read on this node's store, however old that is. It asks no other node. Commands
 // that wait use it to see whether an attempt is worth a log entry. While the node adopts a snapshot,
-// Peek fails as it does while the keys are being sorted, which comes next. Only a read that judges
+// Peek fails as it does while the keys are being sorted, which comes next. Only a read that checks
 // a user's rights waits, because its caller can neither allow nor refuse without the answer.
 func (e *Executor) Peek(call command.Call) command.Reply {
 	if e.adopting() && !call.Spec.Is(command.NeedsCaller) {

@@ -155,7 +155,7 @@ func (m Members) shake(ctx context.Context, addr string, own tls.Certificate) an
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	defer stop()
 	conn := tls.Client(raw, &tls.Config{
-		MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, //nolint:gosec // nothing is sent, and the caller judges the chain
+		MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, //nolint:gosec // nothing is sent, and the caller checks the chain
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &own, nil },
 	})
 	if conn.HandshakeContext(ctx) != nil {

@@ -257,14 +257,14 @@ func (s *Rotator) rotate(ctx context.Context, again bool) (Rotation, error) {
 			continue
 		}
 		known := fingerprints(pair)
-		r, behind, step := judge(all, known)
+		r, behind, step := progressOf(all, known)
 		r.Begun = again
 		if len(behind) == 0 {
 			return r, nil
 		}
 		next := ringAt(step, pair)
 		s.askMembers(ctx, behind, secretRequest{Step: &next})
-		r, behind, _ = judge(all, known)
+		r, behind, _ = progressOf(all, known)
 		r.Begun = again
 		if len(behind) == 0 && !r.Done { // a member has refused the step, or did not answer
 			return r, nil
@@ -323,10 +323,10 @@ type standing struct {
 	err  error
 }
 
-// judge returns the progress of the change, and the members that must take the next step (behind).
-// behind is empty if the change is complete, if a member does not answer, or if a member has other
-// secrets. next is the number of the next step.
-func judge(all []*standing, pair []string) (r Rotation, behind []*standing, next int) {
+// progressOf returns the progress of the change, and the members that must take the next step
+// (behind). behind is empty if the change is complete, if a member does not answer, or if a member
+// has other secrets. next is the number of the next step.
+func progressOf(all []*standing, pair []string) (r Rotation, behind []*standing, next int) {
 	lowest, missing := 3, len(all) == 0 // the list is empty while raft is being restarted
 	for _, m := range all {
 		step := -1

@@ -109,7 +109,7 @@ func TestNextLeaderGoesOnWithTheChange(t *testing.T) {
 // list of members is empty. Before this was fixed, the operator was then told that no member
 // accepts the old secret any more.
 func TestChangeIsNotDoneWhileNobodyKnowsTheMembers(t *testing.T) {
-	if r, _, _ := judge(nil, []string{"old", "new"}); r.Done || !strings.Contains(r.Message, "still accepted") {
+	if r, _, _ := progressOf(nil, []string{"old", "new"}); r.Done || !strings.Contains(r.Message, "still accepted") {
 		t.Errorf("it says %q", r.Message)
 	}
 }

@@ -1,5 +1,5 @@
 // Package vitals has the facts that a node reports about its machine, its limits and its settings.
-// The server measures them, they travel in cluster.Status, and "raftcask doctor" judges them.
+// The server measures them, they travel in cluster.Status, and "raftcask doctor" checks them.
 package vitals
 
 import "time"

@@ -1,8 +1,8 @@
-// Package robustness breaks clusters while etcd's clients use them, and lets etcd's own model judge
+// Package robustness breaks clusters while etcd's clients use them, and lets etcd's own model check
 // every answer and every event. "make chaos" runs it.
 //
 // The model needs the order of the writes, which etcd's tests take from its log. Here each write
-// puts a value of its own, and one watch of all keys shows at which revision. That watch is judged
+// puts a value of its own, and one watch of all keys shows at which revision. That watch is checked
 // like the others: if it had a wrong order, the reads would not fit.
 //
 // The model has no time, so leases are granted and revoked, and never expire.
@@ -102,7 +102,7 @@ func runRound(t *testing.T, rng *rand.Rand) {
 	})
 	stopWatching()
 	watchers.Wait()
-	r.judge()
+	r.check()
 }
 
 func breakCluster(c *harness.Cluster, network *netfault.Network, rng *rand.Rand) (fault string) {
@@ -250,7 +250,7 @@ func (r *round) request(ctx context.Context, c *client.RecordingClient, rng *ran
 	return err
 }
 
-func (r *round) judge() {
+func (r *round) check() {
 	reports := r.clients.Reports()
 	log := zaptest.NewLogger(r.t, zaptest.Level(zap.WarnLevel))
 	writes := persisted(reports)

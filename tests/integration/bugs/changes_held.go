@@ -19,7 +19,7 @@ var heldChanges = []change{
 		{"internal/dispatch/run_hold.go", `stopWatching = c.watchClient()`, `stopWatching = func() {}`},
 	}},
 	// A held command runs although its user has lost the right meanwhile.
-	{"held-command-keeps-its-rights", "internal/dispatch TestHeldCommandIsJudgedByTheUsersAfterTheElection", `got OK`, edits{
+	{"held-command-keeps-its-rights", "internal/dispatch TestHeldCommandIsAuthorizedByTheUsersAfterTheElection", `got OK`, edits{
 		{"internal/dispatch/access_login.go", ` && was.String() == now.String()`, ``},
 	}},
 	// A node that stops ends workers with an error reply (Celery 7946).

@@ -35,7 +35,7 @@ var memberChanges = []change{
 	{"anybody-answers", "transport TestMessageForAnotherNodeIsRefused", `call: `, edits{
 		{"transport/hello.go", `if h.To != p.cfg.NodeID {`, `if false {`},
 	}},
-	// A node judges by itself whether it is ready, and does not ask the leader.
+	// A node decides by itself whether it is ready, and does not ask the leader.
 	{"ready-alone", "tests/integration TestRollingRestartByReadyzNeverStopsWrites", `with a full disk is not ready`, edits{
 		{"internal/server/server.go", `return s.view.Fit(time.Now())`, `return nil`},
 	}},

@@ -129,7 +129,7 @@ func (w *Writers) Check(t testing.TB, n *Node) {
 	problems := 0
 	for key, attempts := range byKey {
 		value, found := contents[key]
-		if err := judge(attempts, value, found); err != nil {
+		if err := checkValue(attempts, value, found); err != nil {
 			if problems++; problems <= 10 {
 				t.Errorf("%s: %s: %v", n.ID, key, err)
 			}
@@ -145,8 +145,8 @@ func (w *Writers) Check(t testing.TB, n *Node) {
 	}
 }
 
-// judge decides whether a key may hold the value after these attempts to write it.
-func judge(attempts []write, value string, found bool) error {
+// checkValue decides whether a key may hold the value after these attempts to write it.
+func checkValue(attempts []write, value string, found bool) error {
 	var last write
 	if found {
 		i := 0

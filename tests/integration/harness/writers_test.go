@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// TestJudgeSeesEachKindOfLoss calls judge with results that break the promise, and with others that
-// keep it.
-func TestJudgeSeesEachKindOfLoss(t *testing.T) {
+// TestCheckSeesEachKindOfLoss calls checkValue with results that break the promise, and with others
+// that keep it.
+func TestCheckSeesEachKindOfLoss(t *testing.T) {
 	at := func(value string, o Outcome, start, end time.Duration) write {
 		return write{key: "k", value: value, outcome: o, start: start, end: end}
 	}
@@ -28,7 +28,7 @@ func TestJudgeSeesEachKindOfLoss(t *testing.T) {
 		{"either of two at the same time", []write{at("a", Acknowledged, 1, 4), at("b", Acknowledged, 2, 3)}, "a", true, true},
 		{"unknown write that took effect late", []write{at("a", Unknown, 1, 2), at("b", Acknowledged, 3, 4)}, "a", true, true},
 	} {
-		if err := judge(test.attempts, test.value, test.found); (err == nil) != test.ok {
+		if err := checkValue(test.attempts, test.value, test.found); (err == nil) != test.ok {
 			t.Errorf("%s: %v", test.name, err)
 		}
 	}

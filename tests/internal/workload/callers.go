@@ -26,9 +26,9 @@ type caller interface {
 	close()
 }
 
-// judgeError decides what an error reply says of its command. A read that was not answered counts
+// classifyError decides what an error reply says of its command. A read that was not answered counts
 // as not applied.
-func judgeError(text string) answer {
+func classifyError(text string) answer {
 	switch harness.FirstWord(text) {
 	case "UNKNOWN":
 		return answer{outcome: harness.Unknown}
@@ -70,18 +70,18 @@ func (s sdkCaller) call(ctx context.Context, commands ...[]string) []answer {
 	}
 	answers := make([]answer, len(results))
 	for i, r := range results {
-		answers[i] = judgeSDK(r)
+		answers[i] = classifySDK(r)
 	}
 	return answers
 }
 
-func judgeSDK(r client.Result) answer {
+func classifySDK(r client.Result) answer {
 	var refused *client.ServerError
 	switch {
 	case r.Err == nil:
 		return answer{harness.Acknowledged, r.Value}
 	case errors.As(r.Err, &refused):
-		return judgeError(refused.Text)
+		return classifyError(refused.Text)
 	case errors.Is(r.Err, client.ErrNotApplied), errors.Is(r.Err, client.ErrUnavailable):
 		return answer{outcome: harness.NotApplied}
 	default:
@@ -132,7 +132,7 @@ func (r *rawCaller) call(ctx context.Context, commands ...[]string) []answer {
 	for i := 0; i < len(commands) && err == nil; i++ {
 		var reply any
 		if reply, err = r.conn.Receive(); err == nil {
-			answers[i] = judgeRaw(reply)
+			answers[i] = classifyRaw(reply)
 		}
 		if text, isError := reply.(harness.RedisError); isError && r.refused != nil {
 			r.refused(r.addr, commands[i], string(text), sent)
@@ -160,10 +160,10 @@ func (r *rawCaller) dial(ctx context.Context) error {
 	return r.conn.SetDeadline(deadline)
 }
 
-func judgeRaw(reply any) answer {
+func classifyRaw(reply any) answer {
 	switch v := reply.(type) {
 	case harness.RedisError:
-		return judgeError(string(v))
+		return classifyError(string(v))
 	case harness.SimpleString:
 		return answer{harness.Acknowledged, string(v)}
 	default:

@@ -216,7 +216,7 @@ func TestSemanticsAgreeWithRedis(t *testing.T) {
 			commands, call := k.draw(d), time.Since(begin).Nanoseconds()
 			answers := make([]answer, len(commands))
 			for i, args := range commands {
-				answers[i] = judgeRaw(c.Do(args...))
+				answers[i] = classifyRaw(c.Do(args...))
 			}
 			ret := time.Since(begin).Nanoseconds()
 			commands, answers = folded(commands, answers)

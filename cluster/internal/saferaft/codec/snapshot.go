@@ -43,7 +43,7 @@ const (
 )
 
 // Compressor sends a snapshot. It compresses a block if that takes less time than it saves on the
-// network, judged by the speed of the last blocks. Only one goroutine uses it.
+// network, estimated from the speed of the last blocks. Only one goroutine uses it.
 type Compressor struct {
 	src     io.Reader
 	encoder *zstd.Encoder

@@ -180,11 +180,11 @@ func readPrefix(ctx context.Context, source Source, m marker, reached map[string
 			return nil, err
 		}
 	}
-	return judge(all), nil
+	return resolveOwner(all), nil
 }
 
-// judge decides which clusters an address stands for.
-func judge(all []*Cluster) *Prefix {
+// resolveOwner decides which clusters an address stands for.
+func resolveOwner(all []*Cluster) *Prefix {
 	var owner record
 	for _, c := range all {
 		if len(c.Bases) > 0 && c.record.Claim > owner.Claim {

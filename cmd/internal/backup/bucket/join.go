@@ -157,7 +157,7 @@ func (w *Writer) enroll(ctx context.Context, p *Prefix, own *Cluster) error {
 	r.Claimed = claims
 	recordLost := own.record.Format == 0
 	own.record = *r
-	p = judge(p.All)
+	p = resolveOwner(p.All)
 	if err := w.save(ctx, recordLost, slices.Contains(p.Line, own)); err != nil {
 		return err
 	}

@@ -60,7 +60,7 @@ func Open(ctx context.Context, source Source) (*Prefix, error) {
 			return nil, err
 		case len(c.Bases) > 0:
 			c.record.Copies = nil
-			return judge([]*Cluster{c}), nil
+			return resolveOwner([]*Cluster{c}), nil
 		case m.Format == 0 || markerErr != nil:
 			return nil, cmp.Or(markerErr, fmt.Errorf("there is no backup: %s is missing", source.Address(markerName)))
 		}

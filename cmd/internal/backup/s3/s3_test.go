@@ -27,7 +27,7 @@ type mock struct {
 	*httptest.Server
 	sync.Mutex
 	accepts    string // the access key
-	conditions string // "": obeyed; or "ignored", "refused", "refused with 400", "misjudged"
+	conditions string // "": obeyed; or "ignored", "refused", "refused with 400", "mishandled"
 	wantsMD5   bool
 	loseReply  bool // of the next write
 	object     []byte
@@ -80,7 +80,7 @@ func (m *mock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		refuse(501, "NotImplemented", "")
 	case m.conditions == "refused with 400" && match+none != "":
 		refuse(400, "NotImplemented", "")
-	case m.conditions == "misjudged" && match != "", m.conditions == "" && (none != "" && m.object != nil || match != "" && match != etag()):
+	case m.conditions == "mishandled" && match != "", m.conditions == "" && (none != "" && m.object != nil || match != "" && match != etag()):
 		refuse(412, "PreconditionFailed", "")
 	default:
 		m.object, m.written = body, time.Now()
@@ -247,7 +247,7 @@ func TestLivingWriterWithTheSameHostAndProcessIDKeepsTheLock(t *testing.T) {
 }
 
 func TestOnlyOneWriterHasTheLock(t *testing.T) {
-	for _, conditions := range []string{"", "ignored", "refused", "refused with 400", "misjudged"} {
+	for _, conditions := range []string{"", "ignored", "refused", "refused with 400", "mishandled"} {
 		t.Run(conditions, func(t *testing.T) {
 			m := startMock(t)
 			setKey(t, "hidden-1")

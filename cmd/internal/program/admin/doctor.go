@@ -29,7 +29,7 @@ node answers.`,
 			if err != nil {
 				return err
 			}
-			report := doctor.Judge(withVitals(cmd.Context(), &c, v))
+			report := doctor.Check(withVitals(cmd.Context(), &c, v))
 			if err := c.Print(cmd.OutOrStdout(), report); err != nil {
 				return err
 			}

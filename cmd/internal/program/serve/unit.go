@@ -58,7 +58,7 @@ func NewPrepareUnit() *cobra.Command {
 	}
 }
 
-// adoptForCheck makes --check judge what the unit would run, if the unit has the same --config.
+// adoptForCheck makes --check validate what the unit would run, if the unit has the same --config.
 func (o *serveOptions) adoptForCheck(ctx context.Context, flags *pflag.FlagSet) error {
 	if o.File == "" {
 		return nil

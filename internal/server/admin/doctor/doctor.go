@@ -1,9 +1,9 @@
-// Package doctor judges the state of a cluster, and says in words what to do.
+// Package doctor checks the state of a cluster, and says in words what to do.
 //
-//	report := doctor.Judge(doctor.Answer{Members: members, Asked: before, Answered: time.Now()})
+//	report := doctor.Check(doctor.Answer{Members: members, Asked: before, Answered: time.Now()})
 //	err := report.WriteText(os.Stdout)
 //
-// Judge is a pure function, which "raftcask doctor" and RAFTCASK OVERVIEW share. cluster.go has the
+// Check is a pure function, which "raftcask doctor" and RAFTCASK OVERVIEW share. cluster.go has the
 // checks of the cluster as a whole, and nodes.go those of each node's machine. Where
 // deploy/alerts.yaml has a rule for the same thing, the limits are the same.
 package doctor
@@ -81,7 +81,7 @@ var checks = []struct {
 	{"backup", true, (*exam).backup},
 }
 
-// exam is the state of Judge.
+// exam is the state of Check.
 type exam struct {
 	Answer
 	nodes    []*cluster.Status
@@ -90,8 +90,8 @@ type exam struct {
 	findings []Finding
 }
 
-// Judge runs all checks.
-func Judge(v Answer) Report {
+// Check runs all checks.
+func Check(v Answer) Report {
 	e, r := exam{Answer: v}, Report{ClusterID: v.ClusterID, Leader: v.Leader}
 	for i := range v.Members.Members {
 		n := &v.Members.Members[i]

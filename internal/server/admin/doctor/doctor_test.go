@@ -150,7 +150,7 @@ func TestFindings(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			v := healthy()
 			c.change(&v)
-			report := Judge(v)
+			report := Check(v)
 			var got []string
 			for _, f := range report.Findings {
 				if f.Status != OK {
@@ -176,7 +176,7 @@ func TestLongSettingCanBePasted(t *testing.T) {
 	v.Members.Members[0].Vitals.Settings["redeliver"] = long
 	v.Members.Members[1].Vitals.Queues = []vitals.Queue{{Key: []byte("queue:a"), Unprotected: "Sidekiq"}}
 	var text strings.Builder
-	if err := Judge(v).WriteText(&text); err != nil || !strings.Contains(text.String(), " --redeliver '"+long+",queue:*'\n") {
+	if err := Check(v).WriteText(&text); err != nil || !strings.Contains(text.String(), " --redeliver '"+long+",queue:*'\n") {
 		t.Error(err, text.String())
 	}
 }

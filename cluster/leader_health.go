@@ -11,7 +11,7 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// A leader is judged by what it gets done. Package leaderhealth has the rule. This file has what a
+// A leader is measured by what it gets done. Package leaderhealth has the rule. This file has what a
 // node remembers for it, and the verdicts that need no other node: a node whose disk hangs, or
 // whose evaluation is stuck, sends no heartbeats and asks for no votes. leader_progress.go has the
 // other verdicts.
@@ -33,8 +33,8 @@ const (
 
 var errSteppedAside = errors.New("this node has stopped leading, because a majority can do better without it")
 
-// judge has what this node knows about its own delays. It outlives restarts of raft.
-type judge struct {
+// delayMonitor has what this node knows about its own delays. It outlives restarts of raft.
+type delayMonitor struct {
 	timing *Timing
 	watch  *saferaft.DiskWatch // is told of each verdict while mu is held, so that the latest one stands
 	looked time.Time           // only look uses it
@@ -64,28 +64,28 @@ func (n *Node) NoteForwarded(from string, bytes int) {
 // NoteUnanswered records that the leader has not answered a command that this node passed on. The
 // leader learns of that, and checks whether a majority can reach it.
 func (n *Node) NoteUnanswered() {
-	j := &n.group.judge
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.unanswered = time.Now()
+	m := &n.group.monitor
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.unanswered = time.Now()
 }
 
-func (j *judge) noteSync(took time.Duration) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.syncs.Note(time.Now(), took)
+func (m *delayMonitor) noteSync(took time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.syncs.Note(time.Now(), took)
 }
 
-func (j *judge) noteWait(took time.Duration) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.waits.Note(time.Now(), took)
+func (m *delayMonitor) noteWait(took time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.waits.Note(time.Now(), took)
 }
 
-func (j *judge) setStuck(reason error) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.stuck = reason
+func (m *delayMonitor) setStuck(reason error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.stuck = reason
 }
 
 // delayReport is what a node tells the others about its delays.
@@ -96,32 +96,32 @@ type delayReport struct {
 	Unanswered   bool          `json:"unanswered,omitempty"`    // see Node.NoteUnanswered
 }
 
-func (j *judge) report() delayReport {
-	j.mu.Lock()
-	defer j.mu.Unlock()
+func (m *delayMonitor) report() delayReport {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	now := time.Now()
 	r := delayReport{
-		SlowSyncs: j.syncs.Often(now), EarlierSyncs: j.syncs.Sometimes(now), Delay: j.waits.Often(now),
-		Unanswered: now.Sub(j.unanswered) < heardLately,
+		SlowSyncs: m.syncs.Often(now), EarlierSyncs: m.syncs.Sometimes(now), Delay: m.waits.Often(now),
+		Unanswered: now.Sub(m.unanswered) < heardLately,
 	}
-	if now.Before(j.blamedTo) {
+	if now.Before(m.blamedTo) {
 		r.Delay = max(r.Delay, leaderhealth.CommitMargin)
 	}
 	return r
 }
 
 // recurring returns this node as a leader whose delays go on.
-func (j *judge) recurring() leaderhealth.Leader {
-	j.mu.Lock()
-	defer j.mu.Unlock()
+func (m *delayMonitor) recurring() leaderhealth.Leader {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	now := time.Now()
-	return leaderhealth.Leader{Syncs: j.syncs.Recurring(now), SteadySyncs: j.syncs.Steady(now), Waits: j.waits.Recurring(now)}
+	return leaderhealth.Leader{Syncs: m.syncs.Recurring(now), SteadySyncs: m.syncs.Steady(now), Waits: m.waits.Recurring(now)}
 }
 
 // healthState compares a leader with the voters by their last answers.
-func (j *judge) healthState(leader leaderhealth.Leader, v speeds) leaderhealth.State {
+func (m *delayMonitor) healthState(leader leaderhealth.Leader, v speeds) leaderhealth.State {
 	leader.ID = v.self
-	c := leaderhealth.State{Leader: leader, Quorum: v.quorum(), Stall: j.timing.StallLeader}
+	c := leaderhealth.State{Leader: leader, Quorum: v.quorum(), Stall: m.timing.StallLeader}
 	for _, id := range v.voters {
 		if p, heard := v.of[id]; heard && id != v.self {
 			c.Others = append(c.Others, leaderhealth.Voter{
@@ -135,70 +135,70 @@ func (j *judge) healthState(leader leaderhealth.Leader, v speeds) leaderhealth.S
 
 // look decides whether this node may send heartbeats and ask for votes. It is called once in each
 // paceLook, and never waits for the disk.
-func (j *judge) look(v speeds, leader string, farthest time.Duration) {
-	operation, age := j.watch.Oldest()
-	j.mu.Lock()
-	defer j.mu.Unlock()
+func (m *delayMonitor) look(v speeds, leader string, farthest time.Duration) {
+	operation, age := m.watch.Oldest()
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	now := time.Now()
-	if late := now.Sub(j.looked) - paceLook; late >= shortestPause && !j.looked.IsZero() {
-		j.waits.Note(now, late)
+	if late := now.Sub(m.looked) - paceLook; late >= shortestPause && !m.looked.IsZero() {
+		m.waits.Note(now, late)
 	}
-	j.looked = now
+	m.looked = now
 	var reason error
-	switch leaderhealth.Judge(j.healthState(leaderhealth.Leader{Stuck: j.stuck != nil, Hang: age}, v)).Cause {
+	switch leaderhealth.Check(m.healthState(leaderhealth.Leader{Stuck: m.stuck != nil, Hang: age}, v)).Cause {
 	case leaderhealth.Stuck:
-		reason = j.stuck
+		reason = m.stuck
 	case leaderhealth.DiskHangs:
 		reason = fmt.Errorf("%w: %s has been running for %s", ErrStalled, operation, age.Round(time.Millisecond))
-		if leader == v.self && j.silence == nil {
-			j.fallSilentLocked(farthest)
+		if leader == v.self && m.silence == nil {
+			m.fallSilentLocked(farthest)
 		}
 	default:
 		replaced := leader != "" && leader != v.self
-		if replaced || now.After(j.silentTo) {
-			j.silence = nil
+		if replaced || now.After(m.silentTo) {
+			m.silence = nil
 		}
-		reason = j.silence
+		reason = m.silence
 	}
-	j.watch.SetStalled(reason)
+	m.watch.SetStalled(reason)
 }
 
 // stepAside stops this leader's heartbeats, so that the others elect another one. farthest is the
 // longest round trip to a voter.
-func (j *judge) stepAside(farthest time.Duration) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.fallSilentLocked(farthest)
-	j.watch.SetStalled(j.silence)
+func (m *delayMonitor) stepAside(farthest time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.fallSilentLocked(farthest)
+	m.watch.SetStalled(m.silence)
 }
 
-func (j *judge) fallSilentLocked(farthest time.Duration) {
-	j.silence = errSteppedAside
-	j.silentTo = time.Now().Add(max(silentTimeouts*j.timing.Heartbeat, wait.Election) + tripsToServe*farthest)
+func (m *delayMonitor) fallSilentLocked(farthest time.Duration) {
+	m.silence = errSteppedAside
+	m.silentTo = time.Now().Add(max(silentTimeouts*m.timing.Heartbeat, wait.Election) + tripsToServe*farthest)
 }
 
-func (j *judge) takeBlame() {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if time.Since(j.blamedTo) > longestBlame {
-		j.blame = 0
+func (m *delayMonitor) takeBlame() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if time.Since(m.blamedTo) > longestBlame {
+		m.blame = 0
 	}
-	j.blame = min(max(2*j.blame, shortestBlame), longestBlame)
-	j.blamedTo = time.Now().Add(j.blame)
+	m.blame = min(max(2*m.blame, shortestBlame), longestBlame)
+	m.blamedTo = time.Now().Add(m.blame)
 }
 
 // reluctance returns why this node would not keep the office of the leader, or "".
-func (j *judge) reluctance(v speeds) string {
-	if err := j.watch.Stalled(); err != nil {
+func (m *delayMonitor) reluctance(v speeds) string {
+	if err := m.watch.Stalled(); err != nil {
 		return err.Error()
 	}
-	j.mu.Lock()
-	blamed, syncs := time.Now().Before(j.blamedTo), j.syncs.Mostly(time.Now())
-	j.mu.Unlock()
+	m.mu.Lock()
+	blamed, syncs := time.Now().Before(m.blamedTo), m.syncs.Mostly(time.Now())
+	m.mu.Unlock()
 	if blamed {
 		return "it has got too little done as the last leader"
 	}
-	if leaderhealth.Judge(j.healthState(leaderhealth.Leader{Syncs: syncs, SteadySyncs: v.of[v.self].syncs.Usual}, v)).Cause != leaderhealth.None {
+	if leaderhealth.Check(m.healthState(leaderhealth.Leader{Syncs: syncs, SteadySyncs: v.of[v.self].syncs.Usual}, v)).Cause != leaderhealth.None {
 		return "its disk is much slower than those of a majority"
 	}
 	return ""
