@@ -4,8 +4,8 @@
 //	make sim SIM=2m            random seeds for two minutes, on all processors
 //	RAFTCASK_SEED=7 make sim   one run, the same every time; keeps the nodes' log
 //
-// Ctrl-C ends a search with its totals. RAFTCASK_SKIP_JUDGES lists judges that are off, with commas.
-// They still run, so the trace stays the same.
+// Ctrl-C ends a search with its totals. RAFTCASK_SKIP_CHECKERS lists checkers that are off, with
+// commas. They still run, so the trace stays the same.
 package main
 
 import (
@@ -85,7 +85,7 @@ func simulate(s search, changes string) (err error) {
 		fmt.Printf("%sseeds from %d; %d operations checked for linearizability\n", all.table(), s.first, all.operations)
 	}
 	fmt.Println(all.summary())
-	if replay != "" && all.failures == 0 && all.time > 0 { // one run need not occupy each judge
+	if replay != "" && all.failures == 0 && all.time > 0 { // one run need not occupy each checker
 		return err
 	}
 	return errors.Join(err, all.verdict())

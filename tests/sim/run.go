@@ -63,9 +63,9 @@ func (p program) run(search context.Context, seed uint64, keepLog bool) (outcome
 	case ctx.Err() != nil && !p.exact:
 		fmt.Printf("seed %d is abandoned: with Go's own runtime, the clock stands still while anybody waits for a mutex\n", seed)
 	case ctx.Err() != nil:
-		o.Violations = []report.Violation{{Judge: "no endless loop", Text: fmt.Sprintf("the run has not ended within %v", limit)}}
+		o.Violations = []report.Violation{{Checker: "no endless loop", Text: fmt.Sprintf("the run has not ended within %v", limit)}}
 	default:
-		o.Violations = []report.Violation{{Judge: "no panic", Text: fmt.Sprintf("%v\n%s%s", err, out, lastWords.Find(log.Bytes()))}}
+		o.Violations = []report.Violation{{Checker: "no panic", Text: fmt.Sprintf("%v\n%s%s", err, out, lastWords.Find(log.Bytes()))}}
 	}
 	if keepLog || len(o.Violations) > 0 {
 		o.log = filepath.Join(os.TempDir(), fmt.Sprintf("raftcask-sim-%d.log", seed))
@@ -92,7 +92,7 @@ func (o outcome) failure() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "FAILED  %s=%d make sim\n  plan: %s\n  log:  %s\n", report.SeedVariable, o.seed, o.Plan, o.log)
 	for i, v := range o.Violations {
-		fmt.Fprintf(&b, "  [%s] %s\n", v.Judge, v.Text)
+		fmt.Fprintf(&b, "  [%s] %s\n", v.Checker, v.Text)
 		if v.Promise != "" {
 			fmt.Fprintf(&b, "    promised: %q\n", v.Promise)
 		}

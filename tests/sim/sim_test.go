@@ -69,7 +69,7 @@ var keptSeeds = map[string]uint64{
 	"a distant node that lags refuses a renewal":        report.Broad + 864413552051,
 	"a slow leader delays its distant successor":        report.Broad + 864413552160,
 	"a job from a full disk is lost with its leader":    report.Broad + 864413552442,
-	"a judge misses the stalls of a distant leader":     report.Broad + 261652002019, // also: a central leader that gets no large packets stays
+	"a checker misses the stalls of a distant leader":   report.Broad + 261652002019, // also: a central leader that gets no large packets stays
 	"a busy leader that gets no large packets stays":    report.Broad + 616567816238,
 	"a follower's small write waits for its users":      report.Broad + 371735296913,
 	"a follower's hang delays the end of a lease":       report.Broad + 895224859695,
@@ -102,13 +102,13 @@ func TestSeedGivesTheSameTrace(t *testing.T) {
 	}
 }
 
-func TestEachJudgeQuotesTheGuarantees(t *testing.T) {
+func TestEachCheckerQuotesTheGuarantees(t *testing.T) {
 	page, err := os.ReadFile("../../docs/guarantees.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	text := strings.Join(strings.Fields(string(page)), " ")
-	file, err := parser.ParseFile(token.NewFileSet(), "world/judges.go", nil, 0)
+	file, err := parser.ParseFile(token.NewFileSet(), "world/checkers.go", nil, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

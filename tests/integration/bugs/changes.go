@@ -32,6 +32,6 @@ var changes = slices.Concat(
 	etcdChanges,
 	heldChanges,
 	longChanges,
-	judgedChanges,
+	checkerChanges,
 	focusedChanges,
 )

@@ -1,8 +1,8 @@
 package main
 
-// judgedChanges measure the judges of the simulation. Healing, a later write or a lucky moment
+// checkerChanges measure the checkers of the simulation. Healing, a later write or a lucky moment
 // hides most of these bugs from clients.
-var judgedChanges = []change{
+var checkerChanges = []change{
 	// The leader takes a sync to cover what was written while it ran.
 	{"sync-covers-later-writes", simulation, `on the disks|same after a crash`, edits{
 		{"cluster/internal/saferaft/disklog/log.go", `l.synced = covers`, `l.synced = max(covers, l.written)`},

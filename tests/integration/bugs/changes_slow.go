@@ -22,7 +22,7 @@ var slowChanges = []change{
 		{leaderhealth, `found && l.SteadySyncs >`, `false && found && l.SteadySyncs >`},
 	}},
 	// A slow leader is replaced by one that is as slow.
-	{"leader-judged-alone", "cluster/internal/leaderhealth TestVerdicts", `all disks hang`, edits{
+	{"leader-measured-alone", "cluster/internal/leaderhealth TestVerdicts", `all disks hang`, edits{
 		{leaderhealth, `l.Hang > c.Stall+stallFactor*took`, `l.Hang > c.Stall+0*took`},
 	}},
 	// A leader whose link loses large packets stays, and nothing is committed.

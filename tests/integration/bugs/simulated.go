@@ -18,7 +18,7 @@ const simulation = "tests/sim TestSeedsThatOnceFailed"
 const simulatedPrefix = "sim/"
 
 // alsoSimulated lists changes that the simulation must notice too, with no scenario written for
-// them. Each has the judges that may object, as a regular expression.
+// them. Each has the checkers that may object, as a regular expression.
 var alsoSimulated = map[string]string{
 	// Replication.
 	"ack-before-sync":                   `on the disks|stays up`,
@@ -43,8 +43,8 @@ var alsoSimulated = map[string]string{
 // simulatedChanges returns a change for each entry of alsoSimulated.
 func simulatedChanges() (list []change) {
 	for _, c := range changes {
-		if judges, ok := alsoSimulated[c.name]; ok {
-			list = append(list, change{name: simulatedPrefix + c.name, test: simulation, expect: `(` + judges + `)\]`})
+		if checkers, ok := alsoSimulated[c.name]; ok {
+			list = append(list, change{name: simulatedPrefix + c.name, test: simulation, expect: `(` + checkers + `)\]`})
 		}
 	}
 	return list

@@ -25,7 +25,7 @@ var exempt = map[string]string{
 	"changes":    "it reads the log, which no model has; the watchers of package workload and the SDK's watch send it",
 	"cluster":    "its replies count the keys of all clients",
 	"consul":     "it carries the HTTP API, which Consul's client and package workload call",
-	"etcd":       "it carries etcd's API, which package ledger judges",
+	"etcd":       "it carries etcd's API, which package ledger checks",
 	"eval":       "Script wraps other commands in it",
 	"eval_ro":    "Script wraps other commands in it",
 	"evalsha":    "all clients share the loaded scripts; the first steps of a run send it",
@@ -35,7 +35,7 @@ var exempt = map[string]string{
 	"function":   "all clients share the libraries; a program loads and calls a function",
 	"lease":      "its replies depend on the lease clock; the holders of leases send it",
 	"once":       "the clients put it around other commands",
-	"publish":    "its reply counts other clients; the subscribers judge it",
+	"publish":    "its reply counts other clients; the subscribers check it",
 	"script":     "all clients share the loaded scripts; the operator flushes them",
 	"spublish":   "it differs from PUBLISH only in its channels",
 }

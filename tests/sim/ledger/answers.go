@@ -122,7 +122,7 @@ func (a *audit) checkResponse(c *call) {
 		a.Excused++
 		return
 	}
-	switch a.Judged++; {
+	switch a.Checked++; {
 	case len(e.refusals) > 0:
 		a.object("%v instead of %q", c, e.refusals[0])
 	case !proto.Equal(withoutHeader(e.response), withoutHeader(Response(c.response))):
@@ -153,7 +153,7 @@ func (a *audit) checkRefusal(c *call) {
 		case slices.ContainsFunc(e.refusals, func(err error) bool { return errors.Is(c.err, err) }),
 			noLease && slices.ContainsFunc(e.leases, func(id int64) bool { return a.mayLack(id, c) }),
 			compacted && len(e.past) > 0 && slices.Min(e.past) < c.compactable && c.compactable != unlimited:
-			a.Judged++
+			a.Checked++
 			return
 		case e.blind, compacted && len(e.past) > 0 && c.compactable == unlimited:
 			a.Excused++
@@ -174,7 +174,7 @@ func (a *audit) checkOther(c *call) {
 		o, ok := other.request.(*pb.CompactionRequest)
 		return ok && other != c && o.Revision >= r.Revision
 	})
-	switch a.Judged++; {
+	switch a.Checked++; {
 	case c.err == nil && r.Revision > c.compacted && r.Revision <= c.revision():
 	case errors.Is(c.err, rpctypes.ErrGRPCCompacted) && others:
 	case errors.Is(c.err, rpctypes.ErrGRPCFutureRev) && r.Revision > c.least:
@@ -205,7 +205,7 @@ func (a *audit) checkAuthors() {
 		if s.events == nil || a.authors[s.revision] != nil {
 			continue
 		}
-		if a.Judged++; a.endsLease(s) {
+		if a.Checked++; a.endsLease(s) {
 			continue
 		}
 		fitting[s.revision] = slices.DeleteFunc(slices.Clone(open), func(c *call) bool { return !a.fits(c, s) })

@@ -84,7 +84,7 @@ func (a *audit) endsLease(s step) bool {
 }
 
 func (a *audit) checkLease(c *call) {
-	a.Judged++
+	a.Checked++
 	if list, ok := c.response.(*pb.LeaseLeasesResponse); ok {
 		for id, x := range a.leases {
 			listed := slices.ContainsFunc(list.Leases, func(s *pb.LeaseStatus) bool { return s.ID == id })

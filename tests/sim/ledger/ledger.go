@@ -128,7 +128,7 @@ func (l *Ledger) Latest() (int64, Keys) {
 }
 
 // Listed lets the ledger go on from a list of all keys, after a compaction has taken events that it
-// lacks. What needs the revisions in between cannot be judged.
+// lacks. What needs the revisions in between cannot be checked.
 func (l *Ledger) Listed(list *pb.RangeResponse) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -181,7 +181,7 @@ func (l *Ledger) eventsAt(revision int64) (events []*mvccpb.Event, known bool) {
 
 // Verdict is the result of one kind of check.
 type Verdict struct {
-	Judged  int
+	Checked int
 	Excused int // a compaction has hidden what the check needs, or may have
 	Faults  []string
 }
@@ -190,7 +190,7 @@ func (v *Verdict) object(format string, args ...any) {
 	v.Faults = append(v.Faults, fmt.Sprintf(format, args...))
 }
 
-// Check judges the history up to the revision that Latest returns.
+// Check checks the history up to the revision that Latest returns.
 func (l *Ledger) Check() (answers, events Verdict) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

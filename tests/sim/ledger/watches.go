@@ -104,7 +104,7 @@ func (d delivery) wrongEnd(had int64, v *Verdict) string {
 	case d.compactable == unlimited:
 		v.Excused++
 	default:
-		v.Judged++
+		v.Checked++
 	}
 	return ""
 }
@@ -119,7 +119,7 @@ func (w *Watch) wrongEvents(d delivery, had, upTo int64, v *Verdict) string {
 	if len(got) < len(d.Events) {
 		v.Excused++
 	} else {
-		v.Judged++
+		v.Checked++
 	}
 	var want []*mvccpb.Event
 	for i := l.stepsAfter(max(had, 0)); i < len(l.steps) && l.steps[i].revision <= upTo; i++ {

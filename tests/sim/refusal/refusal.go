@@ -1,8 +1,8 @@
-// Package refusal judges error replies. A node may refuse a valid command only for a cause that
+// Package refusal checks error replies. A node may refuse a valid command only for a cause that
 // docs/guarantees.md names, and only while that cause holds.
 //
 //	if cause := refusal.CauseOf(text); cause != refusal.None {
-//		err := refusal.Case{Cause: cause, Took: took}.Judge(conditions)
+//		err := refusal.Case{Cause: cause, Took: took}.Check(conditions)
 //	}
 //
 // An error without a cause is the command's own answer, such as WRONGTYPE. A model must expect it.
@@ -97,8 +97,8 @@ type Conditions struct {
 // early is how much sooner than --leader-wait a node may give up: it keeps time for the outcome.
 const early = 500 * time.Millisecond
 
-// Judge returns why the refusal is wrong, or nil.
-func (c Case) Judge(was Conditions) error {
+// Check returns why the refusal is wrong, or nil.
+func (c Case) Check(was Conditions) error {
 	switch c.Cause {
 	case NoLeader:
 		if c.Held && c.Took < was.LeaderWait-early && !was.Leaving && !was.FullDisk && !was.Damage {
@@ -108,9 +108,9 @@ func (c Case) Judge(was Conditions) error {
 	case OutOfOrder, InDoubt, ReplyLost:
 		return unless(was.Trouble, "the cluster had no trouble")
 	case FullMemory:
-		return c.judgeMemory(was)
+		return c.checkMemory(was)
 	case FullDisks:
-		return c.judgeDisks(was)
+		return c.checkDisks(was)
 	case Damage:
 		return unless(was.Damage, "no disk had damage")
 	case NoReceipt:
@@ -121,7 +121,7 @@ func (c Case) Judge(was Conditions) error {
 	return errors.New("the guarantees name no such cause")
 }
 
-func (c Case) judgeMemory(was Conditions) error {
+func (c Case) checkMemory(was Conditions) error {
 	switch {
 	case !was.FullMemory:
 		return errors.New("the memory had no limit")
@@ -133,7 +133,7 @@ func (c Case) judgeMemory(was Conditions) error {
 	return nil
 }
 
-func (c Case) judgeDisks(was Conditions) error {
+func (c Case) checkDisks(was Conditions) error {
 	switch {
 	case !was.FullDisk:
 		return errors.New("all disks had room")

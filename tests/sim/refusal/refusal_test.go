@@ -46,7 +46,7 @@ func TestRefusalNeedsItsCause(t *testing.T) {
 		"damage on sound disks":        {Case{Cause: Damage}, outage, false},
 		"no cause":                     {Case{}, outage, false},
 	} {
-		if err := c.Judge(c.Conditions); (err == nil) != c.right {
+		if err := c.Check(c.Conditions); (err == nil) != c.right {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -6,8 +6,8 @@ import "time"
 const (
 	// SeedVariable names the environment variable with the seed of a run.
 	SeedVariable = "RAFTCASK_SEED"
-	// SkipVariable names the environment variable that lists the judges that are off, with commas.
-	SkipVariable = "RAFTCASK_SKIP_JUDGES"
+	// SkipVariable names the environment variable that lists the checkers that are off, with commas.
+	SkipVariable = "RAFTCASK_SKIP_CHECKERS"
 	// Broad plus a number is a seed with a broad plan: the one that the number would have without
 	// a focus.
 	Broad uint64 = 1e15
@@ -22,8 +22,8 @@ type Run struct {
 	Faults     map[string]int // how often each one has struck
 	Commands   map[string]int // how often the operator did each thing of the plan
 	Rare       map[string]int // how often each rare state was reached; has all names
-	Judged     map[string]int // how often each judge could have objected; has all names
-	Excused    map[string]int // how often each judge has let a case pass because of the conditions
+	Checked    map[string]int // how often each checker could have objected; has all names
+	Excused    map[string]int // how often each checker has let a case pass because of the conditions
 	Operations int            // how many were checked for linearizability
 	Violations []Violation
 	Trace      string // a digest of every message and every operation on a disk, with their times
@@ -31,7 +31,7 @@ type Run struct {
 
 // Violation is a promise that was broken.
 type Violation struct {
-	Judge    string
+	Checker  string
 	Promise  string // a sentence of docs/guarantees.md
 	Text     string
 	Timeline []string // faults, leaders and the victim's requests, shortly before

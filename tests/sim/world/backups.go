@@ -114,7 +114,7 @@ func (w *world) awaitLagging(limit time.Duration) *machine {
 
 var upToEntry = regexp.MustCompile(`\nup to entry (\d+):`)
 
-// takeBackup makes an archive, or updates backupDir, and judges the result.
+// takeBackup makes an archive, or updates backupDir, and checks the result.
 func (w *world) takeBackup(j job, addrs string, archive bool) (backup, error) {
 	b, seen := backup{on: w.backups.full}, w.history.seen()
 	if j.args = []string{"backup", backupDir, "--addr", addrs}; archive {

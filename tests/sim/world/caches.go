@@ -199,7 +199,7 @@ func (c *cache) invalidate(keys []any) {
 	for key, e := range c.values {
 		if keys == nil || slices.Contains(keys, any(key)) {
 			if !e.stale.IsZero() {
-				c.judged(freshCaches)
+				c.checked(freshCaches)
 			}
 			delete(c.values, key)
 			delete(c.entries, e)
@@ -266,7 +266,7 @@ func (c *cache) write() error {
 			return err
 		}
 	}
-	if c.judged(freshCaches); own != nil && c.values[key] == own {
+	if c.checked(freshCaches); own != nil && c.values[key] == own {
 		c.object(freshCaches, "%s has acknowledged the client's own write of %s, and has not invalidated it; options %q", c.node.name, key, c.options)
 	}
 	for _, e := range c.staleBefore(began) {

@@ -1,6 +1,6 @@
 package world
 
-// Needless elections cost clients so little that no program notices them. So the judges in this
+// Needless elections cost clients so little that no program notices them. So the checkers in this
 // file look at the leader itself: before the faults, and when all is over.
 
 import (
@@ -34,7 +34,7 @@ func (w *world) preferZone() bool {
 	}
 	w.note("", "PHASE preferred zone %s", zone)
 	w.send(leader, "RAFTCASK", "PREFER", zone)
-	return w.judgeCalm()
+	return w.checkCalm()
 }
 
 func (w *world) votesIn(zone string, voters nodes) (n int) {
@@ -46,9 +46,9 @@ func (w *world) votesIn(zone string, voters nodes) (n int) {
 	return n
 }
 
-// judgeCalm waits until the preferred zone leads, if there is one. Then the leader must stay. It
+// checkCalm waits until the preferred zone leads, if there is one. Then the leader must stay. It
 // reports whether the run can go on.
-func (w *world) judgeCalm() bool {
+func (w *world) checkCalm() bool {
 	began := time.Now()
 	var leader *machine
 	var zone string

@@ -106,7 +106,7 @@ func (w *world) doChore(c chore) bool {
 	if !w.await(comesBack, what, func() (err error) { got, err = w.tryChore(c); return err }) {
 		return false
 	}
-	if w.judged(rightAnswers); got != c.want {
+	if w.checked(rightAnswers); got != c.want {
 		w.violate(rightAnswers, "", "%s: the reply is %.200s, not %s", what, got, c.want)
 		return false
 	}

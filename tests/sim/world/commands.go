@@ -154,7 +154,7 @@ func has(s *model.Step, names ...string) bool {
 	return slices.ContainsFunc(s.Commands, func(args []string) bool { return slices.Contains(names, args[0]) })
 }
 
-// play sends a pipeline, and judges its replies.
+// play sends a pipeline, and checks its replies.
 func (c *commander) play(steps []*model.Step) {
 	begun := c.flushes.begun.Load()
 	if begun != c.flushes.ended.Load() {
@@ -182,7 +182,7 @@ func (c *commander) play(steps []*model.Step) {
 		c.endFlush(steps[flush])
 	}
 	followed := c.explain(append(steps, c.readBack(db, inDoubt)...), len(inDoubt), begun)
-	c.judgeRefusals(steps, sent)
+	c.checkRefusals(steps, sent)
 	if !followed || len(inDoubt) > 0 {
 		c.renew()
 	}
@@ -237,7 +237,7 @@ func (c *commander) explain(steps []*model.Step, inDoubt int, flushes int32) (fo
 	if inDoubt <= mostInDoubt && c.flushes.begun.Load() == flushes {
 		err = c.model.Explain(steps)
 	}
-	if c.judges(rightCommands, errors.Is(err, model.ErrBlind)) && err != nil {
+	if c.checks(rightCommands, errors.Is(err, model.ErrBlind)) && err != nil {
 		for _, s := range steps {
 			c.say("%s: %v: outcome %d, %.80s", c.id, s, s.Outcome, fmt.Sprint(s.Reply))
 		}
@@ -249,7 +249,7 @@ func (c *commander) explain(steps []*model.Step, inDoubt int, flushes int32) (fo
 	return err == nil
 }
 
-func (c *commander) judgeRefusals(steps []*model.Step, sent delivery) {
+func (c *commander) checkRefusals(steps []*model.Step, sent delivery) {
 	onlyReads, first := !slices.ContainsFunc(steps, (*model.Step).Writes), true
 	for i, s := range steps {
 		text, r := sent.errors[i], refusal.Case{Held: !c.quick, OnlyReads: onlyReads, AddsNothing: s.AddsNothing}
@@ -267,6 +267,6 @@ func (c *commander) judgeRefusals(steps []*model.Step, sent delivery) {
 			r.OnlyDeletes = first && has(s, "DEL", "UNLINK")
 		}
 		first, r.Took = false, sent.took
-		c.judgeRefusal(c.name, sent.to, s.String(), text, sent.began, r)
+		c.checkRefusal(c.name, sent.to, s.String(), text, sent.began, r)
 	}
 }

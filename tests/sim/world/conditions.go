@@ -63,7 +63,7 @@ func (w *world) startWitnesses() {
 				reply, _ := c.do(5*time.Second, "SET", "witness/"+m.name, strconv.Itoa(i))
 				ok := reply == harness.SimpleString("OK")
 				if text, refused := reply.(harness.RedisError); refused {
-					w.judgeError(c.addr, []string{"SET"}, string(text), now)
+					w.checkError(c.addr, []string{"SET"}, string(text), now)
 				}
 				m.witness.waiting.Store(nil)
 				if m.witness.failed.Store(!ok); ok {

@@ -90,7 +90,7 @@ func (w *workers) popAndLeave() {
 	}
 }
 
-// finish lets the workers drain the queues, and judges them. It does nothing on nil.
+// finish lets the workers drain the queues, and checks them. It does nothing on nil.
 func (w *workers) finish() {
 	if w == nil {
 		return
@@ -101,10 +101,10 @@ func (w *workers) finish() {
 	w.awaitWithin(limit, leavesNoRecord, "no job and no record of a delivery is left", w.holdsNoJobs)
 	w.Stop()
 	for _, arrivals := range w.Arrivals() {
-		w.judged(jobArrives)
+		w.checked(jobArrives)
 		if len(arrivals) == 1 {
-			w.judged(jobComesOnce)
-		} else if w.judges(jobComesOnce, !workload.Unexplained(arrivals, w.failed)) {
+			w.checked(jobComesOnce)
+		} else if w.checks(jobComesOnce, !workload.Unexplained(arrivals, w.failed)) {
 			w.object(jobComesOnce, "%s has come again without a cause: %s", arrivals[0].Job, w.describe(arrivals))
 		}
 	}
@@ -128,7 +128,7 @@ func (w *workers) describe(arrivals []workload.Arrival) string {
 	return strings.Join(parts, "; ")
 }
 
-// holdsNoJobs looks into the leader's store. Other judges compare the replicas.
+// holdsNoJobs looks into the leader's store. Other checkers compare the replicas.
 func (w *world) holdsNoJobs() (left error) {
 	var store *bitcask.Store
 	if m := w.leader(); m != nil {

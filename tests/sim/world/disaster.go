@@ -189,7 +189,7 @@ func (m *machine) insert(disk *simdisk.Mem) {
 	})
 }
 
-// forgetElections judges the elections so far. A new cluster uses their terms again.
+// forgetElections checks the elections so far. A new cluster uses their terms again.
 func (r *record) forgetElections() {
 	r.mu.Lock()
 	elections := r.elections
@@ -199,7 +199,7 @@ func (r *record) forgetElections() {
 		return
 	}
 	terms, err := workload.LeaderPerTerm(elections)
-	if r.count(r.run.Judged, oneLeader.name, terms); err != nil {
+	if r.count(r.run.Checked, oneLeader.name, terms); err != nil {
 		r.violate(oneLeader, "", "%v", err)
 	}
 }

@@ -92,7 +92,7 @@ func (p *process) checkDisks() {
 		}
 	}
 	have := len(voters) - len(sound)
-	if !p.w.judges(onDisks, len(voters) == 0 || have > len(voters)/2) {
+	if !p.w.checks(onDisks, len(voters) == 0 || have > len(voters)/2) {
 		return
 	}
 	for _, c := range sound {

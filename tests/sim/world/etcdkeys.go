@@ -1,7 +1,7 @@
 package world
 
 // Several clients send random requests for a few of etcd's keys, and watch these keys
-// (etcdwatches.go). Package ledger judges all that they get.
+// (etcdwatches.go). Package ledger checks all that they get.
 
 import (
 	"bytes"
@@ -58,7 +58,7 @@ func useEtcdKeys(p *program) {
 		p.repeat(time.Second, u.watch)
 	}
 	p.repeat(replayPause, u.compactAndReplay)
-	p.finals = append(p.finals, u.judge)
+	p.finals = append(p.finals, u.check)
 }
 
 // visit uses one node for a while. Calls come in bursts, at the same moments as those of the other
@@ -200,7 +200,7 @@ func (u *keyUsers) compareHashes(ctx context.Context, revision int64) {
 		case sum.Hash != first.Hash:
 			u.object(etcdAnswers, "the checksums of revision %d differ: {%v} and {%v}", revision, first, sum)
 		default:
-			u.judged(etcdAnswers)
+			u.checked(etcdAnswers)
 		}
 	}
 }
@@ -236,8 +236,8 @@ func (c etcdConn) renew(ctx context.Context, r *pb.LeaseKeepAliveRequest, _ ...g
 	return firstOf(stream, r)
 }
 
-// judge waits until the ledger has all revisions so far, and checks the history.
-func (u *keyUsers) judge() {
+// check waits until the ledger has all revisions so far, and checks the history.
+func (u *keyUsers) check() {
 	var last int64
 	u.await(etcdEvents, "a last put, and its event", func() error {
 		if last == 0 {
@@ -257,14 +257,14 @@ func (u *keyUsers) judge() {
 		return nil
 	})
 	answers, events := u.ledger.Check()
-	u.checked(answers.Judged)
+	u.countOperations(answers.Checked)
 	u.pronounce(etcdAnswers, answers)
 	u.pronounce(etcdEvents, events)
 }
 
-func (u *keyUsers) pronounce(j judge, v ledger.Verdict) {
-	for range v.Judged {
-		u.judged(j)
+func (u *keyUsers) pronounce(j checker, v ledger.Verdict) {
+	for range v.Checked {
+		u.checked(j)
 	}
 	for range v.Excused {
 		u.excused(j)

@@ -144,7 +144,7 @@ func (c *candidate) askNodes(ctx context.Context) error {
 		}
 		return err
 	}
-	c.judged(lockPasses)
+	c.checked(lockPasses)
 	call := func(ctx context.Context, method string, request lockpb.Message) error {
 		return c.conn.Invoke(ctx, method, request, lockpb.New("HeaderResponse"))
 	}
@@ -232,14 +232,14 @@ func (c *candidate) hold(ctx context.Context) {
 	}
 }
 
-// isFirst judges a holder by a queue. It may have lost its key only together with its lease.
+// isFirst checks a holder by a queue. It may have lost its key only together with its lease.
 func (c *candidate) isFirst(ctx context.Context, queue []*mvccpb.KeyValue) bool {
 	place := c.place(queue)
 	if place > 0 {
 		c.object(oneHolder, "%s has got the lock, but %s comes before it", c.key, queue[0].Key)
 	}
 	if place >= 0 {
-		c.judged(oneHolder)
+		c.checked(oneHolder)
 	} else {
 		c.lose(ctx, oneHolder, "the lock")
 	}
@@ -247,7 +247,7 @@ func (c *candidate) isFirst(ctx context.Context, queue []*mvccpb.KeyValue) bool 
 }
 
 // lose objects to a loss, unless the lease may have ended.
-func (c *candidate) lose(ctx context.Context, j judge, what string) {
+func (c *candidate) lose(ctx context.Context, j checker, what string) {
 	lease, err := timed(ctx, pb.NewLeaseClient(c.conn).LeaseTimeToLive, &pb.LeaseTimeToLiveRequest{ID: int64(c.session.Lease())})
 	if err != nil || lease.TTL < 0 {
 		c.excused(j)
@@ -276,7 +276,7 @@ func (c *candidate) announce(ctx context.Context) {
 	case string(leader.Key) != string(c.key) || string(leader.Value) != value && len(leader.Value) > 0:
 		c.lose(ctx, oneHolder, fmt.Sprintf("the election to {%v}", leader))
 	default:
-		c.judged(oneHolder)
+		c.checked(oneHolder)
 	}
 }
 
@@ -292,7 +292,7 @@ func (c *candidate) checkReleased(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	if c.judged(lockPasses); len(got.Kvs) > 0 && got.Kvs[0].CreateRevision == c.token {
+	if c.checked(lockPasses); len(got.Kvs) > 0 && got.Kvs[0].CreateRevision == c.token {
 		c.object(lockPasses, "%s has released the lock, and its key is still there", c.key)
 	}
 }
@@ -328,7 +328,7 @@ func (t *contest) checkSuccession(m *machine, last, next *mvccpb.KeyValue) {
 	case cmp.Or(cmp.Compare(next.CreateRevision, last.CreateRevision), cmp.Compare(next.ModRevision, last.ModRevision)) <= 0:
 		t.object(etcdEvents, "%s has announced the leader {%v} after {%v}", m.name, next, last)
 	case !skipped && (next.CreateRevision != last.CreateRevision || next.Version == last.Version+1):
-		t.judged(etcdEvents)
+		t.checked(etcdEvents)
 	case t.mayBeCompacted():
 		t.excused(etcdEvents)
 	default:

@@ -144,7 +144,7 @@ func (t *rightsTrial) revoke(ctx context.Context) error {
 		}
 	}
 	if err == nil {
-		t.judged(rightsHold)
+		t.checked(rightsHold)
 		err = shown()
 	}
 	if err != nil {
@@ -212,13 +212,13 @@ func (t *rightsTrial) tryKeys(reads, writes bool) error {
 		t.expect("a deletion with prev_kv", reads && writes, swap), t.expect("a comparison", reads, compared), t.expect("a new user", false, managed))
 }
 
-// expect judges the outcome of a call. It returns an error if the node has given no answer.
+// expect checks the outcome of a call. It returns an error if the node has given no answer.
 func (t *rightsTrial) expect(what string, allowed bool, err error) error {
 	refused := status.Code(err) == codes.PermissionDenied || status.Code(err) == codes.Unauthenticated || errors.Is(err, rpctypes.ErrGRPCAuthFailed)
 	if err != nil && !refused {
 		return fmt.Errorf("%s: %w", what, err)
 	}
-	if t.judged(rightsHold); refused == allowed {
+	if t.checked(rightsHold); refused == allowed {
 		t.object(rightsHold, "%s shows the rights of %s, and answers %s with: %v", t.conn.to.name, t.name, what, err)
 	}
 	return nil

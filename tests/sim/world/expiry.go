@@ -74,12 +74,12 @@ func (l life) watch(db *client.Client) {
 		case there && gone:
 			l.object(staysExpired, "%s %s has expired, and is back", l.what, l.key)
 		case there && asked.Sub(l.written) > l.length+slack:
-			if l.judges(timelyExpiry, l.timeWasInDoubt(l.began)) {
+			if l.checks(timelyExpiry, l.timeWasInDoubt(l.began)) {
 				l.object(timelyExpiry, "%s %s was to live for %v, and is there after %v", l.what, l.key, l.length, asked.Sub(l.written))
 			}
 			return
 		case !there && !gone:
-			if l.judged(timelyExpiry); time.Since(l.began) < l.length-slack {
+			if l.checked(timelyExpiry); time.Since(l.began) < l.length-slack {
 				l.object(timelyExpiry, "%s %s was to live for %v, and is gone after %v", l.what, l.key, l.length, time.Since(l.began))
 			}
 			gone = true
@@ -103,7 +103,7 @@ func (l life) pause(gone bool) time.Duration {
 // seldom gets the clocks and the election for that within the milliseconds until the next entry.
 func (l life) checkLogged(written uint64) {
 	version, known := l.stored()
-	if l.judges(staysExpired, !known || written == 0 || l.timeWasInDoubt(l.began)) && version == written && l.progress.time.Load() < l.expireAt {
+	if l.checks(staysExpired, !known || written == 0 || l.timeWasInDoubt(l.began)) && version == written && l.progress.time.Load() < l.expireAt {
 		l.object(staysExpired, "a read has missed %s %s, but the log has neither its end nor its time", l.what, l.key)
 	}
 }

@@ -212,7 +212,7 @@ func (w *world) active() []*activeFault {
 	return slices.Clone(w.faults.list)
 }
 
-// mark tells the judges that the machine has a fault.
+// mark tells the checkers that the machine has a fault.
 func (m *machine) mark(f fault) (unmark func()) {
 	add := func(n int32) {
 		if m.marks.faults.Add(n); f.silent {
@@ -230,7 +230,7 @@ func (m *machine) mark(f fault) (unmark func()) {
 	return func() { time.AfterFunc(2*tickTime, func() { add(-1) }) } // so that a sample sees it
 }
 
-// markFailure tells only the judge of repeated jobs that the machine has a fault.
+// markFailure tells only the checker of repeated jobs that the machine has a fault.
 func (m *machine) markFailure() (unmark func()) {
 	m.marks.failures.Add(1)
 	return func() { m.marks.failures.Add(-1) }

@@ -44,7 +44,7 @@ func spoil(do func(*machine), possible func(*machine) bool) func(m *machine) fun
 	}
 }
 
-// beginSpoiling tells the judges that the disk is not sound, until the result has returned.
+// beginSpoiling tells the checkers that the disk is not sound, until the result has returned.
 func (m *machine) beginSpoiling() (awaitWhole func()) {
 	unmark := m.mark(fault{})
 	m.drive.spoiled.Store(true)

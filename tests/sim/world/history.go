@@ -152,8 +152,8 @@ type history struct {
 // errNoHistory means that an entry has left all logs before the simulation could read it.
 var errNoHistory = fmt.Errorf("%w: the simulation has missed an entry", errExcused)
 
-// errExcused means that a case cannot be judged.
-var errExcused = errors.New("not judged")
+// errExcused means that a case cannot be checked.
+var errExcused = errors.New("not checked")
 
 // recordHistory reads each entry as soon as the node has applied it, until the process ends.
 func (p *process) recordHistory() {
@@ -243,8 +243,8 @@ func (h *history) check(index uint64, got contents) error {
 	return want.compare(got)
 }
 
-// verdict lets a judge decide about the result of a comparison. It reports whether all is well.
-func (w *world) verdict(j judge, what string, err error) bool {
+// verdict lets a checker decide about the result of a comparison. It reports whether all is well.
+func (w *world) verdict(j checker, what string, err error) bool {
 	switch {
 	case errors.Is(err, errExcused):
 		w.note("", "%s: %v", what, err)
@@ -253,6 +253,6 @@ func (w *world) verdict(j judge, what string, err error) bool {
 	case err != nil:
 		w.violate(j, "", "%s: %v", what, err)
 	}
-	w.judged(j)
+	w.checked(j)
 	return err == nil
 }

@@ -54,7 +54,7 @@ func (w *world) leaveFaults(rng *rand.Rand) bool {
 		time.Sleep(serveTime)
 		for _, m := range w.machines {
 			// A node that alone cannot reach the leader deposes nobody. Its clients must move on.
-			if healthy&m.only() != 0 && w.judges(majorityServes, m.marks.faults.Load() > 0 || !w.isMajority(healthy)) && m.witness.acked.Load() == before[m.index] {
+			if healthy&m.only() != 0 && w.checks(majorityServes, m.marks.faults.Load() > 0 || !w.isMajority(healthy)) && m.witness.acked.Load() == before[m.index] {
 				w.violate(majorityServes, "", "%s has acknowledged no write for %v, although %s are healthy", m.name, serveTime, w.names(healthy))
 			}
 		}

@@ -1,6 +1,6 @@
 package world
 
-// A lease has a clock of its own, which stands still in outages. The programs in this file judge
+// A lease has a clock of its own, which stands still in outages. The programs in this file check
 // its end from both sides. They know how much of its time has passed at least, and how much at
 // most.
 
@@ -212,7 +212,7 @@ func renewLate(p *program) {
 			if err != nil {
 				continue
 			}
-			if p.judgeSurvival(l.name, l.ttl, l.sent, alive); !alive {
+			if p.checkSurvival(l.name, l.ttl, l.sent, alive); !alive {
 				return
 			}
 			l.sent, due = sent, upTo(l.ttl*3/4)
@@ -220,14 +220,14 @@ func renewLate(p *program) {
 	})
 }
 
-// judgeSurvival judges a lease that the cluster has just said to exist, or not. Its last renewal
+// checkSurvival checks a lease that the cluster has just said to exist, or not. Its last renewal
 // was no earlier than renewed. One that exists is a case only if an outage has saved it.
-func (p *program) judgeSurvival(name string, ttl time.Duration, renewed time.Time, exists bool) {
+func (p *program) checkSurvival(name string, ttl time.Duration, renewed time.Time, exists bool) {
 	passed := p.mostLeaseTime(renewed, ttl)
 	switch {
 	case exists && time.Since(renewed) > ttl:
-		p.judged(hiddenLease)
-	case !exists && p.judges(hiddenLease, passed >= ttl-tickTime):
+		p.checked(hiddenLease)
+	case !exists && p.checks(hiddenLease, passed >= ttl-tickTime):
 		p.object(hiddenLease, "%s of %v has ended %v after its last renewal, of which the cluster has served for %v at most",
 			name, ttl, time.Since(renewed).Round(time.Millisecond), passed.Round(time.Millisecond))
 	}
@@ -254,9 +254,9 @@ func abandonLeases(p *program) {
 				continue
 			}
 			if !exists && p.mostLeaseTime(l.sent, l.ttl) < l.ttl-tickTime {
-				p.judgeSurvival(l.name, l.ttl, l.sent, false)
+				p.checkSurvival(l.name, l.ttl, l.sent, false)
 			}
-			if p.judges(deadHolder, p.timeWasInDoubt(l.sent)) && exists {
+			if p.checks(deadHolder, p.timeWasInDoubt(l.sent)) && exists {
 				p.object(deadHolder, "%s, whose lease of %v nobody renews, is there after the cluster has served for %v", l.name, l.ttl, passed)
 			}
 			return

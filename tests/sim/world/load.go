@@ -1,6 +1,6 @@
 package world
 
-// The programs in this file judge nothing. They take what the others need.
+// The programs in this file check nothing. They take what the others need.
 
 import (
 	"math/rand/v2"

@@ -215,7 +215,7 @@ func (p *process) main(cfg server.Config) {
 	s, err := server.Start(p.ctx, cfg)
 	if err == nil {
 		p.server.Store(s)
-		p.w.judged(staysUp)
+		p.w.checked(staysUp)
 		go p.inspect()
 		go p.recordHistory()
 		go p.watchScrub()

@@ -132,7 +132,7 @@ func (w *world) succeeds(what string, try func() error) bool {
 		}
 		return last
 	})
-	if w.judged(getsOut); last != nil {
+	if w.checked(getsOut); last != nil {
 		w.violate(getsOut, "", "%s: %v", what, last)
 	}
 	return last == nil

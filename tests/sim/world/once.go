@@ -115,7 +115,7 @@ func workOnce(p *program) {
 		defer mu.Unlock()
 		for _, word := range strings.Fields(strings.NewReplacer("[", " ", "]", " ").Replace(fmt.Sprint(reply))) {
 			if strings.HasPrefix(word, "job-") {
-				if p.judged(onlyOnce); !open[word] {
+				if p.checked(onlyOnce); !open[word] {
 					p.object(onlyOnce, "%s has reached a worker twice", word)
 				}
 				found, open[word] = true, false

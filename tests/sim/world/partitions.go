@@ -1,8 +1,8 @@
 package world
 
 // A leader that confirms a read with too few voters gives a stale answer only if the others elect
-// and write before it steps down. Few runs would meet that. So the judge objects to any answer from
-// a group without a majority, stale or not.
+// and write before it steps down. Few runs would meet that. So the checker objects to any answer
+// from a group without a majority, stale or not.
 
 import (
 	"math/rand/v2"
@@ -94,11 +94,11 @@ func (m *machine) readInGroup(reader *plain, group nodes, healed *atomic.Bool) {
 		args := someRead(m)
 		read := reader.exchange(w.plan.writeLimit(), args...)
 		if !read.ok() || healed.Load() {
-			w.judged(minorityWaits)
+			w.checked(minorityWaits)
 			continue
 		}
 		time.Sleep(time.Second) // the simulation learns of new voters only at its next look
-		if w.judges(minorityWaits, w.newVoters.since(began.Add(-time.Second))) {
+		if w.checks(minorityWaits, w.newVoters.since(began.Add(-time.Second))) {
 			w.violate(minorityWaits, "", "%s has answered %q with %v, although it could reach only %s", m.name, args, read, w.names(group))
 		}
 		return

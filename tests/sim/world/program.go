@@ -114,7 +114,7 @@ func (p *program) repeat(pause time.Duration, step func()) {
 
 func (p *program) say(format string, args ...any) { p.note(p.name, format, args...) }
 
-func (p *program) object(j judge, format string, args ...any) {
+func (p *program) object(j checker, format string, args ...any) {
 	if !p.ending.Load() {
 		p.violate(j, p.name, format, args...)
 	}

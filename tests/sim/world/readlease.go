@@ -1,7 +1,7 @@
 package world
 
 // A read lease that outlasts its promises gives a stale read only if an election, a write and a
-// read all fit into the difference. No run would meet that. So the judge compares the times
+// read all fit into the difference. No run would meet that. So the checker compares the times
 // themselves.
 
 import (
@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// leaseWatch is what the judge has last seen at a node.
+// leaseWatch is what the checker has last seen at a node.
 type leaseWatch struct {
 	voters  []string
 	changed time.Time

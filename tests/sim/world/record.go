@@ -65,7 +65,7 @@ var rareStates = []string{
 // record is what has happened in a run. It is also the writer of the nodes' log.
 type record struct {
 	begin   time.Time
-	skipped []string // judges that are off
+	skipped []string // checkers that are off
 
 	mu        sync.Mutex
 	run       report.Run
@@ -86,15 +86,15 @@ func newRecord() *record {
 	r := &record{
 		begin: time.Now(), skipped: strings.Split(os.Getenv(report.SkipVariable), ","), digest: xxhash.New(),
 		run: report.Run{
-			Faults: map[string]int{}, Commands: map[string]int{}, Rare: map[string]int{}, Judged: map[string]int{}, Excused: map[string]int{},
+			Faults: map[string]int{}, Commands: map[string]int{}, Rare: map[string]int{}, Checked: map[string]int{}, Excused: map[string]int{},
 		},
 		elections: map[string]string{}, decided: map[string]decision{},
 	}
 	for _, name := range rareStates {
 		r.run.Rare[name] = 0
 	}
-	for _, j := range allJudges {
-		r.run.Judged[j.name] = 0
+	for _, j := range allCheckers {
+		r.run.Checked[j.name] = 0
 	}
 	return r
 }
@@ -152,7 +152,7 @@ type decision struct{ choice, by string }
 
 // decide records a choice, and checks that it never changes. It reports whether there was an earlier
 // one.
-func (r *record) decide(j judge, what, choice, by string) (known bool) {
+func (r *record) decide(j checker, what, choice, by string) (known bool) {
 	r.mu.Lock()
 	before, known := r.decided[what]
 	r.decided[what] = decision{choice, by}
@@ -171,48 +171,48 @@ func (r *record) count(in map[string]int, name string, n int) {
 
 func (r *record) reach(rareState string) { r.count(r.run.Rare, rareState, 1) }
 
-// judged counts a case in which the judge could have objected.
-func (r *record) judged(j judge) { r.count(r.run.Judged, j.name, 1) }
+// checked counts a case in which the checker could have objected.
+func (r *record) checked(j checker) { r.count(r.run.Checked, j.name, 1) }
 
-// excused counts a case that the judge lets pass because of the conditions.
-func (r *record) excused(j judge) { r.count(r.run.Excused, j.name, 1) }
+// excused counts a case that the checker lets pass because of the conditions.
+func (r *record) excused(j checker) { r.count(r.run.Excused, j.name, 1) }
 
-// judges counts a case as judged or as excused, and reports whether the judge must look at it.
-func (r *record) judges(j judge, excuse bool) bool {
+// checks counts a case as checked or as excused, and reports whether the checker must look at it.
+func (r *record) checks(j checker, excuse bool) bool {
 	if excuse {
 		r.excused(j)
 	} else {
-		r.judged(j)
+		r.checked(j)
 	}
 	return !excuse
 }
 
-// objects is judges for a case whose outcome is known, and reports whether the judge must object. A
-// good outcome needs no excuse, so it does not count as excused.
-func (r *record) objects(j judge, failed, excuse bool) bool {
-	return (failed || !excuse) && r.judges(j, excuse) && failed
+// objects is checks for a case whose outcome is known, and reports whether the checker must object.
+// A good outcome needs no excuse, so it does not count as excused.
+func (r *record) objects(j checker, failed, excuse bool) bool {
+	return (failed || !excuse) && r.checks(j, excuse) && failed
 }
 
-func (r *record) checked(operations int) {
-	r.count(r.run.Judged, rightAnswers.name, operations)
+func (r *record) countOperations(operations int) {
+	r.count(r.run.Checked, rightAnswers.name, operations)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.run.Operations += operations
 }
 
-// violate reports a broken promise, once for each judge. victim names a program, or is empty.
-func (r *record) violate(j judge, victim, format string, args ...any) {
+// violate reports a broken promise, once for each checker. victim names a program, or is empty.
+func (r *record) violate(j checker, victim, format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	r.note(victim, "VIOLATION %s", text)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if slices.Contains(r.skipped, j.name) || slices.ContainsFunc(r.run.Violations, func(v report.Violation) bool { return v.Judge == j.name }) {
+	if slices.Contains(r.skipped, j.name) || slices.ContainsFunc(r.run.Violations, func(v report.Violation) bool { return v.Checker == j.name }) {
 		return
 	}
 	if victim != "" {
 		text = victim + ": " + text
 	}
-	r.run.Violations = append(r.run.Violations, report.Violation{Judge: j.name, Promise: j.promise, Text: text, Timeline: r.timelineLocked(victim)})
+	r.run.Violations = append(r.run.Violations, report.Violation{Checker: j.name, Promise: j.promise, Text: text, Timeline: r.timelineLocked(victim)})
 }
 
 // timelineLocked returns the last events that concern all, and the last ones of the victim.
@@ -234,14 +234,14 @@ func (r *record) result() report.Run {
 	elections := maps.Clone(r.elections)
 	r.mu.Unlock()
 	terms, err := workload.LeaderPerTerm(elections)
-	if r.count(r.run.Judged, oneLeader.name, terms); err != nil {
+	if r.count(r.run.Checked, oneLeader.name, terms); err != nil {
 		r.violate(oneLeader, "", "%v", err)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	run := r.run
 	run.Faults, run.Commands, run.Rare = maps.Clone(run.Faults), maps.Clone(run.Commands), maps.Clone(run.Rare)
-	run.Judged, run.Excused = maps.Clone(run.Judged), maps.Clone(run.Excused)
+	run.Checked, run.Excused = maps.Clone(run.Checked), maps.Clone(run.Excused)
 	run.Time, run.Trace = time.Since(r.begin), fmt.Sprintf("%016x", r.digest.Sum64())
 	return run
 }

@@ -1,6 +1,6 @@
 package world
 
-// Package refusal judges error replies. This file tells it what was the matter with the cluster.
+// Package refusal checks error replies. This file tells it what was the matter with the cluster.
 
 import (
 	"slices"
@@ -82,22 +82,22 @@ func (w *world) mayGiveUp(began time.Time) bool {
 	return was.Trouble || was.FullMemory
 }
 
-// judgeRefusal judges an error reply that has a cause. The caller sets what it knows of the case.
-func (w *world) judgeRefusal(victim string, at *machine, what, text string, began time.Time, c refusal.Case) {
+// checkRefusal checks an error reply that has a cause. The caller sets what it knows of the case.
+func (w *world) checkRefusal(victim string, at *machine, what, text string, began time.Time, c refusal.Case) {
 	if c.Cause = refusal.CauseOf(text); c.Cause == refusal.None {
 		return
 	}
 	if c.Cause == refusal.FullMemory || c.Cause == refusal.FullDisks {
 		w.reach(refusedAtLimit)
 	}
-	w.judged(rightRefusals)
-	if err := c.Judge(w.conditionsSince(began)); err != nil && !w.ending.Load() {
+	w.checked(rightRefusals)
+	if err := c.Check(w.conditionsSince(began)); err != nil && !w.ending.Load() {
 		w.violate(rightRefusals, victim, "%s has refused %.200s after %v, although %v: %s", at.name, what, c.Took.Round(time.Millisecond), err, text)
 	}
 }
 
-// judgeError is judgeRefusal for a client of which little is known.
-func (w *world) judgeError(addr string, args []string, text string, began time.Time) {
+// checkError is checkRefusal for a client of which little is known.
+func (w *world) checkError(addr string, args []string, text string, began time.Time) {
 	at := w.machines[slices.Index(w.addrs(respPort), addr)]
-	w.judgeRefusal("", at, args[0], text, began, refusal.Case{Took: time.Since(began)})
+	w.checkRefusal("", at, args[0], text, began, refusal.Case{Took: time.Since(began)})
 }

@@ -39,7 +39,7 @@ func (p *process) examine(index uint64, crashes bool) {
 	for end := time.Now().Add(300 * time.Millisecond); appliedBy(store) < index && time.Now().Before(end); {
 		time.Sleep(time.Millisecond + upTo(time.Millisecond))
 	}
-	if unordered := checkOrder(store); p.w.judges(wholeOrder, !store.InOrder() || p.store() != store) && unordered != nil {
+	if unordered := checkOrder(store); p.w.checks(wholeOrder, !store.InOrder() || p.store() != store) && unordered != nil {
 		p.w.violate(wholeOrder, "", "%s: %v", p.name, unordered)
 	}
 	digest, err := store.Digest()
@@ -47,7 +47,7 @@ func (p *process) examine(index uint64, crashes bool) {
 		return // the store was closed, or a snapshot has replaced it
 	}
 	if p.w.decide(sameReplicas, fmt.Sprintf("the data at entry %d", digest.AppliedIndex), fmt.Sprintf("%+v", digest), p.name) {
-		p.w.judged(sameReplicas)
+		p.w.checked(sameReplicas)
 	} else if digest.AppliedIndex != index {
 		p.w.excused(sameReplicas)
 	}
@@ -58,7 +58,7 @@ func (p *process) examine(index uint64, crashes bool) {
 
 // examineCrashed commits the entry of the running node's digest, and compares the result.
 func (p *process) examineCrashed(store *bitcask.Store, running bitcask.Digest) {
-	if !p.w.judges(sameAfterCrash, appliedBy(store) > running.AppliedIndex) {
+	if !p.w.checks(sameAfterCrash, appliedBy(store) > running.AppliedIndex) {
 		return // the node has gone on meanwhile
 	}
 	if !fsm.NewLogStore(store).Holds(running.AppliedIndex, running.AppliedTerm) {

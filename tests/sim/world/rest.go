@@ -12,9 +12,9 @@ import (
 	"github.com/raftcask/raftcask/tests/sim/rest"
 )
 
-// judgeRest shuts all clients out. Each queue and budget of each node must then be empty, at least
+// checkRest shuts all clients out. Each queue and budget of each node must then be empty, at least
 // for a moment: the nodes' own work passes through some of them.
-func (w *world) judgeRest() {
+func (w *world) checkRest() {
 	if !goruntime.Exact() { // other goroutines would run during a look
 		return
 	}

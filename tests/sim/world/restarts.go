@@ -54,11 +54,11 @@ func (p *process) restartCopy() {
 		p.locked(func() { c.disk = p.disk.KillClone() })
 	}
 	committed := max(appliedBy(store), w.progress.applied.Load())
-	goruntime.Simulation.Go(func() { c.open(func(after *bitcask.Store) { p.judgeRestart(after, committed) }) })
+	goruntime.Simulation.Go(func() { c.open(func(after *bitcask.Store) { p.checkRestart(after, committed) }) })
 }
 
-func (p *process) judgeRestart(after *bitcask.Store, committed uint64) {
-	if p.w.judged(onlyCommitted); appliedBy(after) > committed {
+func (p *process) checkRestart(after *bitcask.Store, committed uint64) {
+	if p.w.checked(onlyCommitted); appliedBy(after) > committed {
 		p.w.violate(onlyCommitted, "", "after a crash, %s would begin with entry %d applied, and no node has applied more than %d", p.name, appliedBy(after), committed)
 	} else if rand.IntN(4) == 0 {
 		p.compareStore(sameAfterCrash, "after a crash", after)
@@ -66,7 +66,7 @@ func (p *process) judgeRestart(after *bitcask.Store, committed uint64) {
 }
 
 // compareStore compares a store with the history, unless it is closed or replaced meanwhile.
-func (p *process) compareStore(j judge, when string, store *bitcask.Store) {
+func (p *process) compareStore(j checker, when string, store *bitcask.Store) {
 	if !p.isSound() || p.w.over.Load() {
 		return
 	}

@@ -32,7 +32,7 @@ type sealedFiles struct {
 	sizes map[string]int64
 }
 
-// scrubWatch is the state of the judge for one open store.
+// scrubWatch is the state of the checker for one open store.
 type scrubWatch struct {
 	store   *bitcask.Store
 	passes  uint64
@@ -41,7 +41,7 @@ type scrubWatch struct {
 	due     uint64 // the number of passes after which the damage must be known
 }
 
-// watchScrub judges the scrub until the process ends. It freezes with the node.
+// watchScrub checks the scrub until the process ends. It freezes with the node.
 func (p *process) watchScrub() {
 	var watch scrubWatch
 	for ; p.w.plan.care.scrub > 0 && p.ctx.Err() == nil; time.Sleep(time.Second) {
@@ -52,11 +52,11 @@ func (p *process) watchScrub() {
 		if store != watch.store {
 			watch = scrubWatch{store: store}
 		}
-		p.judgeScrub(&watch)
+		p.checkScrub(&watch)
 	}
 }
 
-func (p *process) judgeScrub(watch *scrubWatch) {
+func (p *process) checkScrub(watch *scrubWatch) {
 	damaged, sound := p.scrubbing.damaged.Load(), p.isSound()
 	passes := watch.store.Stats().ScrubPasses
 	known := watch.store.Stats().Damage // has all that these passes have found
@@ -70,11 +70,11 @@ func (p *process) judgeScrub(watch *scrubWatch) {
 			p.w.violate(soundDisk, "", "%s reports damage: %v", p.name, known)
 		}
 		if passes > watch.passes && len(sealed) > 0 {
-			p.w.judged(soundDisk)
+			p.w.checked(soundDisk)
 		}
 	}
 	if passes > watch.passes {
-		p.w.judged(scrubFinds)
+		p.w.checked(scrubFinds)
 	}
 	if watch.idle += time.Second; passes > watch.passes || p.drive.slow.Load() > 0 {
 		watch.passes, watch.idle = passes, 0
@@ -140,7 +140,7 @@ func (m *machine) breakFile() {
 	for up(); m.whole() != nil; {
 		time.Sleep(time.Second)
 	}
-	if m.w.judged(oneVote); m.nodeID() == id {
+	if m.w.checked(oneVote); m.nodeID() == id {
 		m.w.violate(oneVote, "", "%s goes on although %s was destroyed", id, path)
 	}
 }

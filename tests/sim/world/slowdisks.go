@@ -58,11 +58,11 @@ func (w *world) slowDisks() bool {
 	}
 	for _, m := range w.machines {
 		s.running.Go(func() { s.write(m) })
-		s.hold("Consul's client at "+m.name, func() (<-chan error, error) { return s.holdSession(m) }, s.judgeHolder)
-		s.hold("a plain client at "+m.name, func() (<-chan error, error) { return s.holdPlainly(m) }, s.judgeHolder)
+		s.hold("Consul's client at "+m.name, func() (<-chan error, error) { return s.holdSession(m) }, s.checkHolder)
+		s.hold("a plain client at "+m.name, func() (<-chan error, error) { return s.holdPlainly(m) }, s.checkHolder)
 	}
-	s.hold("the SDK", s.holdLock, s.judgeHolder)
-	s.hold("etcd's client", s.holdLease, s.judgeHolder)
+	s.hold("the SDK", s.holdLock, s.checkHolder)
+	s.hold("etcd's client", s.holdLease, s.checkHolder)
 	workers := s.startWorkers()
 	time.Sleep(s.ttl + upTo(s.ttl))
 
@@ -78,7 +78,7 @@ func (w *world) slowDisks() bool {
 	} else {
 		time.Sleep(2 * s.ttl)
 	}
-	s.judgeLeader(leader, term)
+	s.checkLeader(leader, term)
 	s.end()
 	workers.finish()
 	if s.all {
@@ -141,7 +141,7 @@ func remainingOf(reply any) (remaining time.Duration, known bool) {
 	return 0, strings.HasPrefix(fmt.Sprint(reply), "NOLEASE")
 }
 
-func (s *slowPhase) judgeLeader(leader *machine, term uint64) {
+func (s *slowPhase) checkLeader(leader *machine, term uint64) {
 	stays := s.leader() == leader && s.progress.term.Load() == term
 	switch {
 	case s.all || s.plan.voters < 3:
@@ -190,7 +190,7 @@ func (s *slowPhase) write(m *machine) {
 	}
 }
 
-func (s *slowPhase) judgeHolder(who string, cause error) {
+func (s *slowPhase) checkHolder(who string, cause error) {
 	if s.objects(slowKeepsLocks, cause != nil, s.excused()) {
 		s.object(slowKeepsLocks, "%s has lost its lock of %v at syncs of %v: %v", who, s.ttl, s.sync, cause)
 	}

@@ -1,7 +1,7 @@
 package world
 
 // Amid faults, the witnesses excuse much. A trial is a phase before the faults in which only one
-// thing goes wrong, so its judges can ask for more: slow disks (slowdisks.go), a leader that half
+// thing goes wrong, so its checkers can ask for more: slow disks (slowdisks.go), a leader that half
 // fails (halffailures.go), overload (overload.go), the removal of a node (deliveries.go), and a
 // rolling restart that changes a setting (rollout.go).
 

@@ -15,7 +15,7 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 )
 
-var namesACommand = newJudge("names a command", "A healing that cannot go on names the command that ends its wait.")
+var namesACommand = newChecker("names a command", "A healing that cannot go on names the command that ends its wait.")
 
 // operatorWait is how long the operator lets a wait with a command last.
 const operatorWait = 20 * time.Second
@@ -54,7 +54,7 @@ func twoBadDisks(m *machine) {
 	for began := time.Now(); was != nil && m.stillHas(path, was); time.Sleep(time.Second) {
 		advised := time.Since(began) > operatorWait && m.w.advice(false) != ""
 		if advised {
-			m.w.judged(namesACommand)
+			m.w.checked(namesACommand)
 		}
 		if (advised || m.whole() == nil && other.whole() == nil) && m.flip(path, offsets, was) != nil {
 			m.down(false)()
@@ -101,7 +101,7 @@ func (d *disaster) followAdvice(damaged *machine) error {
 		}
 		return nil
 	})
-	if d.judged(namesACommand); err != nil {
+	if d.checked(namesACommand); err != nil {
 		return err
 	}
 	args := []string{"recover", "--yes"}

@@ -64,7 +64,7 @@ func waitForElements(p *program) {
 			}
 			defer q.close()
 			if q.play() {
-				q.judgeSleepers()
+				q.checkSleepers()
 			}
 		})
 	}
@@ -141,9 +141,9 @@ func (q *queue) unblock(w *waiter, id any) {
 	}
 }
 
-// judgeSleepers waits until the elements or the endless waiters are gone. Nobody pushes any more,
+// checkSleepers waits until the elements or the endless waiters are gone. Nobody pushes any more,
 // so an element that the key has now was there all the time.
-func (q *queue) judgeSleepers() {
+func (q *queue) checkSleepers() {
 	limit, pushed := 3*time.Second+4*q.plan.writeLimit(), time.Now()
 	for !q.ending.Load() && time.Since(pushed) < 30*time.Second {
 		time.Sleep(500 * time.Millisecond)
@@ -151,12 +151,12 @@ func (q *queue) judgeSleepers() {
 		supply, known := reply.(int64)
 		q.endless = slices.DeleteFunc(q.endless, func(w *waiter) bool { return w.ended.Load() })
 		if len(q.endless) == 0 || known && supply == 0 {
-			q.judged(waiterWakes)
+			q.checked(waiterWakes)
 			return
 		}
 		for _, w := range q.endless {
 			if known && time.Since(pushed) > limit && !q.maySleep(w, limit) {
-				q.judged(waiterWakes)
+				q.checked(waiterWakes)
 				q.object(waiterWakes, "%v sleeps at %s, although its key has had %d elements for %v", w.args, w.at.name, supply, time.Since(pushed))
 				return
 			}

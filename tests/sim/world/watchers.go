@@ -39,10 +39,10 @@ func (p *program) listen(raise func(ctx context.Context) (int64, error)) *listen
 	var since time.Time
 	p.repeat(time.Second, func() {
 		if l.heard.Load() >= goal {
-			p.judged(watcherHears)
+			p.checked(watcherHears)
 			goal, since = l.written.Load(), time.Now()
 		} else if bound := l.deafTime(); time.Since(since) > bound {
-			if c := p.lookBack(bound, allNodes); p.judges(watcherHears, c.began+c.ended > 0 || c.outage >= 2*time.Second || l.written.Load() <= goal+5) {
+			if c := p.lookBack(bound, allNodes); p.checks(watcherHears, c.began+c.ended > 0 || c.outage >= 2*time.Second || l.written.Load() <= goal+5) {
 				l.deaf(goal, since)
 			}
 		}
@@ -92,7 +92,7 @@ func (l *listener) rangeOver(watch clientv3.WatchChan) (err error) {
 	for answer := range watch {
 		err, compacted = answer.Err(), answer.CompactRevision
 		for _, event := range answer.Events {
-			if l.judged(watchGoesOn); last > 0 && event.Kv.Version != last+1 {
+			if l.checked(watchGoesOn); last > 0 && event.Kv.Version != last+1 {
 				l.object(watchGoesOn, "got version %d after version %d", event.Kv.Version, last)
 			}
 			last = event.Kv.Version
@@ -145,7 +145,7 @@ func watchEtcdWithLeader(p *program) {
 	}
 }
 
-// watchWithLeader passes a watch that requires a leader to read, and judges its end.
+// watchWithLeader passes a watch that requires a leader to read, and checks its end.
 func (p *program) watchWithLeader(m *machine, key string, read func(clientv3.WatchChan) error) {
 	c := newEtcd(p.net, m.at(etcdPort))
 	defer func() { _ = c.Close() }() // the watch has ended
@@ -196,7 +196,7 @@ func (p *program) listenToRedis(key string) *listener {
 }
 
 func (l *listener) hear(value string) (n int64) {
-	l.judged(watchGoesOn)
+	l.checked(watchGoesOn)
 	n, _ = strconv.ParseInt(value, 10, 64) // anything else is 0, which follows no number
 	l.heard.Store(n)
 	return n

@@ -77,7 +77,7 @@ func readOwnWrites(p *program) {
 				if err != nil {
 					return err
 				}
-				if p.judged(ownWrites); len(got.Kvs) == 0 || got.Kvs[0].ModRevision < put.Header.Revision {
+				if p.checked(ownWrites); len(got.Kvs) == 0 || got.Kvs[0].ModRevision < put.Header.Revision {
 					p.object(ownWrites, "%s has acknowledged revision %d, and then shown revision %d", m.name, put.Header.Revision, got.Header.Revision)
 				}
 				return nil
@@ -143,7 +143,7 @@ func trackUnknownWrites(p *program) {
 		keys := absent
 		mu.Unlock()
 		for _, key := range keys {
-			if found, err := db.Exists(context.Background(), key); p.judges(unknownIsOver, err != nil) && found > 0 {
+			if found, err := db.Exists(context.Background(), key); p.checks(unknownIsOver, err != nil) && found > 0 {
 				p.object(unknownIsOver, "%s was written after UNKNOWN, and after a read that did not find it", key)
 			}
 		}
@@ -176,7 +176,7 @@ func callFunction(p *program) {
 		}
 		version, _ := pair[0].(int64) // anything else is 0, which is wrong
 		n, _ := pair[1].(int64)
-		if p.judged(rightAnswers); version < loaded || n <= count || n > count+1+unknown {
+		if p.checked(rightAnswers); version < loaded || n <= count || n > count+1+unknown {
 			p.object(rightAnswers, "version %d has counted to %d, after version %d was loaded and the count was %d", version, n, loaded, count)
 		}
 		count, unknown = n, max(0, unknown-(n-count-1))

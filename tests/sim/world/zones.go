@@ -124,7 +124,7 @@ func (w *world) prefer() bool {
 	return w.send(w.anyMachine(), "RAFTCASK", "PREFER", []string{w.anyMachine().zone(), ""}[rand.IntN(4)/3])
 }
 
-// loseZone judges where the votes are when all faults have ended. Then a zone fails, most often the
+// loseZone checks where the votes are when all faults have ended. Then a zone fails, most often the
 // leader's, and each other node must go on. It reports whether the run can go on.
 func (w *world) loseZone() bool {
 	if !w.plan.loseZone || w.plan.zones == "" || w.plan.voters < 3 {
