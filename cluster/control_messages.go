@@ -236,7 +236,7 @@ type (
 	logAnswer  struct {
 		answerHead
 		Impaired    string     `json:"impaired,omitempty"`
-		Quarantined bool       `json:"sidelined,omitempty"` // only a Patient says so
+		Quarantined bool       `json:"sidelined,omitempty"` // only a damaged node says so
 		Disk        *DiskState `json:"disk,omitempty"`
 		Log         *logReport `json:"log,omitempty"` // nil if the log cannot be read
 	}

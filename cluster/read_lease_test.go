@@ -346,8 +346,8 @@ func TestLeaseOutlastsNoTwoChanges(t *testing.T) {
 		n := c.mustStart("n1", "", 1)
 		c.awaitReady(n)
 		slow, started := make(slowChange), 0
-		change := func(patience time.Duration) error {
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+		change := func(timeout time.Duration) error {
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			return n.group.instance().change(ctx, func() raft.IndexFuture { started++; return slow })
 		}

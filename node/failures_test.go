@@ -93,8 +93,8 @@ func TestFailedSyncStopsThatNodeAndReachesItsProgram(t *testing.T) {
 	i := leaderOf(t, nodes)
 	disks[i].failsLog.Store(true)
 	wantCount(t, nodes[(i+1)%3], 2)
-	_, _ = nodes[i].Client().Do(patient(t), "SET", "other", "write") // in case it has missed the first
-	wantCause(t, nodes[i].Wait(patient(t)), "input/output error")
+	_, _ = nodes[i].Client().Do(testContext(t), "SET", "other", "write") // in case it has missed the first
+	wantCause(t, nodes[i].Wait(testContext(t)), "input/output error")
 	wantCause(t, nodes[i].Ready(t.Context()), "input/output error")
 	wantCause(t, nodes[i].Close(), "input/output error")
 	if _, err := nodes[i].Client().Get(t.Context(), "count"); !errors.Is(err, client.ErrClosed) {
@@ -112,7 +112,7 @@ func TestFailedWriteOfATermEndsNoProgram(t *testing.T) {
 	i := (leader + 1) % 3
 	disks[i].failsVotes.Store(true)
 	must(t, nodes[leader].Close())
-	wantCause(t, nodes[i].Wait(patient(t)), "term and vote")
+	wantCause(t, nodes[i].Wait(testContext(t)), "term and vote")
 	wantCause(t, nodes[i].Close(), "term and vote")
 	disks[i].failsVotes.Store(false)
 	wantCount(t, startAll(t, all[i:i+1])[0], 2)
@@ -141,7 +141,7 @@ func TestCopyWhoseVotesAreWipedHeals(t *testing.T) {
 		}
 		return nil
 	})
-	must(t, nodes[i].Ready(patient(t)))
+	must(t, nodes[i].Ready(testContext(t)))
 	wantCount(t, nodes[i], 2)
 	must(t, nodes[i].Close())
 }
@@ -153,10 +153,10 @@ func TestLoneNodeAcknowledgesNothingAfterAFailedSync(t *testing.T) {
 	n := start(t, cfg)
 	wantCount(t, n, 1)
 	broken.failsLog.Store(true)
-	if err := n.Client().Set(patient(t), "doubtful", nil); err == nil {
+	if err := n.Client().Set(testContext(t), "doubtful", nil); err == nil {
 		t.Error("the write was acknowledged")
 	}
-	wantCause(t, n.Wait(patient(t)), "input/output error")
+	wantCause(t, n.Wait(testContext(t)), "input/output error")
 	wantCause(t, n.Close(), "input/output error")
 	broken.failsLog.Store(false)
 	wantCount(t, start(t, cfg), 2)
@@ -171,7 +171,7 @@ func TestHangingDiskHangsNoProgram(t *testing.T) {
 	i := leaderOf(t, nodes)
 	disks[i].hangs.Store(true)
 	wantCount(t, nodes[(i+1)%3], 2)
-	wantCause(t, nodes[i].Wait(patient(t)), "the disk does not answer")
+	wantCause(t, nodes[i].Wait(testContext(t)), "the disk does not answer")
 	wantCause(t, nodes[i].Close(), "stop-timeout")
 	wantCount(t, nodes[(i+2)%3], 3)
 	_, err := Start(t.Context(), all[i])

@@ -29,8 +29,8 @@ func TestNodeWhoseDiskAndLogHangReleasesItsClients(t *testing.T) {
 	t.Parallel()
 	for cause, end := range map[string]func(*testing.T, *Node) error{
 		"the disk does not answer": func(t *testing.T, n *Node) error {
-			_ = n.Client().Set(patient(t), "doubtful", nil) // it ends the node
-			return n.Wait(patient(t))
+			_ = n.Client().Set(testContext(t), "doubtful", nil) // it ends the node
+			return n.Wait(testContext(t))
 		},
 		"stop-timeout": func(_ *testing.T, n *Node) error { return n.Close() },
 	} {

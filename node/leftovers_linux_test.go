@@ -48,8 +48,8 @@ func TestHundredStartsLeaveNothingBehind(t *testing.T) {
 			must(t, n.Close())
 			return
 		}
-		must(t, n.Ready(patient(t))) // from then on, a write that takes long has a receipt
-		_, err = n.Client().Do(patient(t), "EVAL", "for i = 1, 20000 do redis.call('SET', 'key:' .. i, i) end", 0)
+		must(t, n.Ready(testContext(t))) // from then on, a write that takes long has a receipt
+		_, err = n.Client().Do(testContext(t), "EVAL", "for i = 1, 20000 do redis.call('SET', 'key:' .. i, i) end", 0)
 		must(t, err)
 		if i%used == 0 {
 			must(t, n.Close())
@@ -57,8 +57,8 @@ func TestHundredStartsLeaveNothingBehind(t *testing.T) {
 		}
 		broken.failsLog.Store(true)
 		defer broken.failsLog.Store(false)
-		_ = n.Client().Set(patient(t), "doubtful", nil) // it ends the node
-		wantCause(t, n.Wait(patient(t)), "input/output error")
+		_ = n.Client().Set(testContext(t), "doubtful", nil) // it ends the node
+		wantCause(t, n.Wait(testContext(t)), "input/output error")
 		wantCause(t, n.Close(), "input/output error")
 	}
 	goroutines := runtime.NumGoroutine()

@@ -369,7 +369,7 @@ func TestLongCommandThatHangsCountsAsStuck(t *testing.T) {
 	})
 }
 
-func TestPatientCallerLearnsALateOutcome(t *testing.T) {
+func TestCallerWithALongTimeoutLearnsALateOutcome(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		p, r := testProposer(t, nil)
 		r.setHold(true)

@@ -100,7 +100,7 @@ func (g *Guest) Serves(ctx context.Context) error {
 
 // closedBecause returns nil unless the parts are stopped, or about to stop.
 func (s *Server) closedBecause() error {
-	if p := s.patient.Load(); p != nil {
+	if p := s.damagedNode.Load(); p != nil {
 		return errors.New(p.State().String())
 	}
 	if s.stopping.Load() {

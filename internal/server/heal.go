@@ -210,7 +210,7 @@ func (s *Server) awaitHealing(ctx context.Context, damage error) (_ datadir.Heal
 	}
 	closers = append(closers, lock.Close)
 
-	peer, err := transport.ListenPeer(s.peerConfig(func() string { return s.patient.Load().ClusterID() }, nil))
+	peer, err := transport.ListenPeer(s.peerConfig(func() string { return s.damagedNode.Load().ClusterID() }, nil))
 	if err != nil {
 		return datadir.Healing{}, fmt.Errorf("open the peer port: %w", err)
 	}
@@ -225,7 +225,7 @@ func (s *Server) awaitHealing(ctx context.Context, damage error) (_ datadir.Heal
 	if err != nil {
 		return datadir.Healing{}, err
 	}
-	s.patient.Store(p)
+	s.damagedNode.Store(p)
 	closers = append(closers, p.Close)
 	peer.Handle(transport.KindControl, func(ctx context.Context, from transport.Hello, req []byte) ([]byte, error) {
 		return p.HandleControl(ctx, from.NodeID, req)
@@ -237,7 +237,7 @@ func (s *Server) awaitHealing(ctx context.Context, damage error) (_ datadir.Heal
 		Trusted:  localOrCertified, // the users cannot be read
 		Live:     func(context.Context) error { return nil },
 		Ready:    func(context.Context) error { return errors.New(p.State().String()) },
-		Gatherer: metrics.OfPatient(s.cfg.ID, p), Unavailable: true, Logger: s.log,
+		Gatherer: metrics.OfDamagedNode(s.cfg.ID, p), Unavailable: true, Logger: s.log,
 	})
 	if err != nil {
 		return datadir.Healing{}, fmt.Errorf("open the HTTP port: %w", err)

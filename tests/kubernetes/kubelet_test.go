@@ -22,8 +22,8 @@ import (
 	"github.com/raftcask/raftcask/internal/rig"
 )
 
-// patience limits each wait.
-const patience = 2 * time.Minute
+// waitTimeout limits each wait.
+const waitTimeout = 2 * time.Minute
 
 // kubelet runs pods as Kubernetes would, in containers on a Docker network of their own: with their
 // arguments, variables, user, limits, volumes, DNS names and probes. Each start gives a pod an
@@ -49,7 +49,7 @@ type pod struct {
 }
 
 func tryDocker(args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, "docker", args...).CombinedOutput()
 	if err != nil {
@@ -344,7 +344,7 @@ func servicePort(services []*core.Service, addr string) string {
 
 func eventually(t testing.TB, check func() error) {
 	t.Helper()
-	if err := rig.Until(context.Background(), patience, check); err != nil {
+	if err := rig.Until(context.Background(), waitTimeout, check); err != nil {
 		t.Fatal(err)
 	}
 }

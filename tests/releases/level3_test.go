@@ -72,7 +72,7 @@ func (s *stored) storeLevelThree(t *testing.T, n *node) {
 	for _, read := range reads {
 		three.Replies[read] = replyTo(t, c, read)
 	}
-	three.BriefEnds = time.Now().Add(patience).UnixMilli() // after the nodes have been killed
+	three.BriefEnds = time.Now().Add(waitTimeout).UnixMilli() // after the nodes have been killed
 	do("HSET %s field value", briefHash)
 	do("HPEXPIREAT %s %d FIELDS 1 field", briefHash, three.BriefEnds)
 	s.LevelThree = three

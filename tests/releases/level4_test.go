@@ -154,7 +154,7 @@ func wantQuietWatch(t *testing.T, n *node) {
 	create := fmt.Sprintf(`{"create_request":{"key":%q,"start_revision":%d}}`, encoded(quietKey), compactedAt-1)
 	call, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+n.etcd+"/v3/watch", strings.NewReader(create))
 	must(t, err)
-	response, err := (&http.Client{Timeout: patience}).Do(call)
+	response, err := (&http.Client{Timeout: waitTimeout}).Do(call)
 	must(t, err)
 	defer response.Body.Close()
 	var seen strings.Builder

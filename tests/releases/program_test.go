@@ -25,8 +25,8 @@ import (
 // checkout is the root of the code under test.
 const checkout = "../.."
 
-// patience limits everything that takes a second or two on a quiet machine.
-const patience = time.Minute
+// waitTimeout limits everything that takes a second or two on a quiet machine.
+const waitTimeout = time.Minute
 
 // binDir holds the program under test.
 var binDir string
@@ -81,7 +81,7 @@ func (p program) command(ctx context.Context, args ...string) *exec.Cmd {
 
 // try returns what the program prints, whatever its exit code is.
 func (p program) try(t *testing.T, args ...string) (stdout, stderr string, err error) {
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	var out, errs bytes.Buffer
 	cmd := p.command(ctx, args...)
@@ -161,13 +161,13 @@ func (n *node) stop(signal syscall.Signal) {
 
 // client has a single connection.
 func (n *node) client(t *testing.T) *redis.Client {
-	c := redis.NewClient(&redis.Options{Addr: n.resp, Protocol: 2, DisableIdentity: true, PoolSize: 1, ReadTimeout: patience, Dialer: patientDial})
+	c := redis.NewClient(&redis.Options{Addr: n.resp, Protocol: 2, DisableIdentity: true, PoolSize: 1, ReadTimeout: waitTimeout, Dialer: dialUntilReady})
 	t.Cleanup(func() { _ = c.Close() })
 	return c
 }
 
-// patientDial waits for a node that is starting.
-func patientDial(ctx context.Context, network, addr string) (net.Conn, error) {
+// dialUntilReady waits for a node that is starting.
+func dialUntilReady(ctx context.Context, network, addr string) (net.Conn, error) {
 	for {
 		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
 		if !errors.Is(err, syscall.ECONNREFUSED) {

@@ -100,7 +100,7 @@ func (p program) surveyAnswers(t *testing.T, found, want offers) {
 	if p.accepts(t, "command\tcluster finalize") {
 		ask("cluster finalize", addr)
 	}
-	for deadline := time.Now().Add(patience / 4); time.Now().Before(deadline); time.Sleep(200 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout / 4); time.Now().Before(deadline); time.Sleep(200 * time.Millisecond) {
 		for _, n := range nodes { // a leader and a follower differ
 			surveyNode(t, n, found, want)
 		}

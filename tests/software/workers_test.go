@@ -110,9 +110,9 @@ func (f *fleet) busy(step string, queues []*queueRun, fault func()) {
 func (f *fleet) loseMajority() {
 	f.t.Helper()
 	const step = "ten seconds without a majority"
-	sidekiq, patient := f.queues[:1], f.queues[1:]
+	sidekiq, others := f.queues[:1], f.queues[1:]
 	f.each(step, sidekiq, func(q *queueRun) error { return q.await(q.enqueued) })
-	f.busy(step, patient, func() {
+	f.busy(step, others, func() {
 		pids := []int{f.pid(f.others[0]), f.pid(f.others[1])}
 		for _, pid := range pids {
 			f.signal(pid, syscall.SIGSTOP)

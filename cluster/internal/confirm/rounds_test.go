@@ -243,7 +243,7 @@ func loneReader(t *testing.T, q *fakeQuorum) (*Rounds, func(reply)) {
 }
 
 func TestLoneReadNeedsTheSameMajorityAndKeepsItsDeadline(t *testing.T) {
-	const term, patience = 7, askRestAfter / 2
+	const term, timeout = 7, askRestAfter / 2
 	q := &fakeQuorum{self: true, others: []string{"b", "c"}}
 	deposed := func(ctx context.Context, round, term uint64) (confirmAnswer, error) {
 		q.set(term+1, false)
@@ -254,10 +254,10 @@ func TestLoneReadNeedsTheSameMajorityAndKeepsItsDeadline(t *testing.T) {
 			q.set(term, true)
 			r, answerWith := loneReader(t, q)
 			answerWith(voters)
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			began := time.Now()
-			if err := r.Confirm(ctx); err == nil || time.Since(began) > patience {
+			if err := r.Confirm(ctx); err == nil || time.Since(began) > timeout {
 				t.Errorf("%s: the read got %v after %v", name, err, time.Since(began))
 			}
 		})

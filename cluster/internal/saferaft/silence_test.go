@@ -54,9 +54,9 @@ func TestOwnPauseIsNotTheLeadersSilence(t *testing.T) {
 	t.Error("the silence goes on, and was not noticed")
 }
 
-// TestPatientFollowerListensToTheOthers: otherwise, one follower on a busy machine could keep the
-// cluster without a leader for seconds.
-func TestPatientFollowerListensToTheOthers(t *testing.T) {
+// TestFollowerWithAnExtendedTimeoutListensToTheOthers: otherwise, one follower on a busy machine
+// could keep the cluster without a leader for seconds.
+func TestFollowerWithAnExtendedTimeoutListensToTheOthers(t *testing.T) {
 	const usual = 500 * time.Millisecond
 	trans := &Transport{timeouts: NewTimeouts(usual)}
 	trans.timeouts.Note(time.Second)
@@ -73,10 +73,10 @@ func TestPatientFollowerListensToTheOthers(t *testing.T) {
 	}
 }
 
-func TestPatientFollowerThatIsAskedLeavesTheVotersTimeToAgree(t *testing.T) {
-	const usual, patient, delay = 500 * time.Millisecond, 2 * time.Second, 250 * time.Millisecond
+func TestFollowerWithAnExtendedTimeoutThatIsAskedLeavesTheVotersTimeToAgree(t *testing.T) {
+	const usual, extended, delay = 500 * time.Millisecond, 2 * time.Second, 250 * time.Millisecond
 	contact := time.Now()
-	s, now := silence{heartbeat: patient, delay: delay, looked: contact}, contact
+	s, now := silence{heartbeat: extended, delay: delay, looked: contact}, contact
 	for ; now.Sub(contact) < 1500*time.Millisecond; now = now.Add(silenceLook) {
 		s.over(now, contact, 0)
 	}

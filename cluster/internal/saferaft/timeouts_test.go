@@ -36,9 +36,9 @@ func TestTimeoutsFollowTheDelays(t *testing.T) {
 	})
 }
 
-// TestLateAnswersKeepAPatientLeader: while a busy follower is late, the transport tells raft that
-// the follower has answered, but not for longer than the leader's timeouts.
-func TestLateAnswersKeepAPatientLeader(t *testing.T) {
+// TestLateAnswersKeepALeaderWithAnExtendedTimeout: while a busy follower is late, the transport
+// tells raft that the follower has answered, but not for longer than the leader's timeouts.
+func TestLateAnswersKeepALeaderWithAnExtendedTimeout(t *testing.T) {
 	t.Parallel()
 	clustertest.InVirtualTime(t, func(t *testing.T) {
 		sender, receiver := pair(t)

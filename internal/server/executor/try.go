@@ -159,9 +159,9 @@ func forwardedEnd(ctx context.Context) time.Time {
 	return time.Now().Add(wait.TryTime)
 }
 
-// forwardedPatience returns how long the leader waits for the outcome of such a try. The sender
+// forwardedTimeout returns how long the leader waits for the outcome of such a try. The sender
 // gets an answer in time, even if that is UNKNOWN.
-func forwardedPatience(ctx context.Context) time.Duration {
+func forwardedTimeout(ctx context.Context) time.Duration {
 	return time.Until(forwardedEnd(ctx)) - answerTime
 }
 

@@ -38,8 +38,8 @@ func (c diskCollector) Collect(to chan<- prometheus.Metric) {
 	}
 }
 
-// OfPatient returns the metrics of a node that waits to be healed.
-func OfPatient(name string, p *cluster.Patient) prometheus.Gatherer {
+// OfDamagedNode returns the metrics of a node that waits to be healed.
+func OfDamagedNode(name string, p *cluster.Patient) prometheus.Gatherer {
 	registry := NewRegistry()
 	registry.MustRegister(diskCollector{func() []cluster.Status { return []cluster.Status{{ID: name, Disk: p.State()}} }})
 	return registry

@@ -140,10 +140,10 @@ func (b *Budget) exchange(c *Claim, wanted int64) (granted bool) {
 	if c.again {
 		factor = retryFactor
 	}
-	b.await(c.Pause, c.held == 0 && !c.again, time.Duration(factor)*nextTime, func(patient bool) (done bool) {
+	b.await(c.Pause, c.held == 0 && !c.again, time.Duration(factor)*nextTime, func(mayWait bool) (done bool) {
 		others, quiet := b.claimed-c.held, time.Since(b.releasedAt)
 		c.outbid = c.outbid || others > turnBytes || time.Since(b.largeAt) < retryFactor*drainTime
-		busy := patient && (others > 0 || quiet < time.Duration(factor)*drainTime)
+		busy := mayWait && (others > 0 || quiet < time.Duration(factor)*drainTime)
 		rest := time.Duration(0)
 		if busy {
 			rest = collectPause
@@ -174,8 +174,8 @@ func (b *Budget) exchange(c *Claim, wanted int64) (granted bool) {
 // takeTurn claims so many bytes when there is room for them, or else when no other command has a
 // claim. It returns false if the line was too long.
 func (b *Budget) takeTurn(wanted int64, pause func()) bool {
-	return b.await(pause, true, nextTime, func(patient bool) (done bool) {
-		done = b.claimed == 0 || !patient || b.hasLocked(b.claimed+wanted, collectPause, func(int64) bool { return false })
+	return b.await(pause, true, nextTime, func(mayWait bool) (done bool) {
+		done = b.claimed == 0 || !mayWait || b.hasLocked(b.claimed+wanted, collectPause, func(int64) bool { return false })
 		if done {
 			b.claimed += wanted
 		}
@@ -184,13 +184,13 @@ func (b *Budget) takeTurn(wanted int64, pause func()) bool {
 }
 
 // await calls try with mu held until that is done: once at once, and then as the next in line, or
-// beside it. try must be done if it may not be patient. await returns false if the line was too
+// beside it. try must be done if it may not wait. await returns false if the line was too
 // long.
-func (b *Budget) await(pause func(), inLine bool, timeout time.Duration, try func(patient bool) (done bool)) bool {
-	locked := func(patient bool) bool {
+func (b *Budget) await(pause func(), inLine bool, timeout time.Duration, try func(mayWait bool) (done bool)) bool {
+	locked := func(mayWait bool) bool {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		return try(patient)
+		return try(mayWait)
 	}
 	if locked(pause != nil) {
 		return true

@@ -60,16 +60,16 @@ func (q *Queue) Add(line []byte) bool {
 // Dropped counts the lines that found no room, or that the writer refused.
 func (q *Queue) Dropped() uint64 { return q.dropped.Load() }
 
-// Flush waits until all lines are written, but no longer than patience. The time that the current
+// Flush waits until all lines are written, but no longer than timeout. The time that the current
 // write has already taken counts, so a writer that hangs delays only the first callers.
-func (q *Queue) Flush(patience time.Duration) {
+func (q *Queue) Flush(timeout time.Duration) {
 	q.mu.Lock()
 	idle, began := q.idle, q.began
 	q.mu.Unlock()
 	if idle == nil {
 		return
 	}
-	limit := time.NewTimer(patience - time.Since(began))
+	limit := time.NewTimer(timeout - time.Since(began))
 	defer limit.Stop()
 	select {
 	case <-idle:

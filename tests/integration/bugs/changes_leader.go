@@ -26,7 +26,7 @@ var leaderChanges = []change{
 	}},
 	// A leader steps down after half a second without an answer, even if answers have been slow
 	// recently.
-	{"fixed-lease", "cluster/internal/saferaft TestLateAnswersKeepAPatientLeader", `i/o timeout`, edits{
+	{"fixed-lease", "cluster/internal/saferaft TestLateAnswersKeepALeaderWithAnExtendedTimeout", `i/o timeout`, edits{
 		{"cluster/internal/saferaft/timeouts.go", `return p.Now() - p.usual`, `return 0`},
 	}},
 	// A voter votes for another node although it has promised the leader not to.

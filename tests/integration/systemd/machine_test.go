@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	patience = 3 * time.Minute
-	checkout = "../../.."
-	settings = "/etc/raftcask/raftcask.yaml"
+	waitTimeout = 3 * time.Minute
+	checkout    = "../../.."
+	settings    = "/etc/raftcask/raftcask.yaml"
 )
 
 const boot = `for g in /sys/fs/cgroup/*/; do [ -e /sys/fs/cgroup/cgroup.procs ] || mount -o remount,bind,rw $g; done
@@ -116,12 +116,12 @@ func bootMachines(t *testing.T, n int) []*machine {
 
 // run runs commands as root, until one fails. Stdout has all their output.
 func (m *machine) run(script string) harness.Result {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	script = strings.Join(append(m.env[:len(m.env):len(m.env)], script), "\n")
 	out, err := exec.CommandContext(ctx, "docker", "exec", m.name, "bash", "-eo", "pipefail", "-c", script).CombinedOutput()
 	if ctx.Err() != nil {
-		m.t.Fatalf("%s: %s: no success within %v: %s", m.name, script, patience, out[max(len(out)-1000, 0):])
+		m.t.Fatalf("%s: %s: no success within %v: %s", m.name, script, waitTimeout, out[max(len(out)-1000, 0):])
 	}
 	result := harness.Result{Stdout: strings.TrimSpace(string(out))}
 	if exit := new(exec.ExitError); errors.As(err, &exit) {

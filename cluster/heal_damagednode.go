@@ -15,8 +15,9 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// Patient is a member whose store or votes cannot be opened. It runs no raft, and changes no data.
-// It tells the other nodes what has happened, and asks the leader whether it may heal (heal.go).
+// Patient is a damaged node: a member whose store or votes cannot be opened. It runs no raft, and
+// changes no data. It tells the other nodes what has happened, and asks the leader whether it may
+// heal (heal.go).
 type Patient struct {
 	node   *Node // without a group
 	fault  datadir.Fault
@@ -26,7 +27,7 @@ type Patient struct {
 	unread bool   // the disk has failed a read, and may recover
 }
 
-// rereadAfter is how long a Patient waits before it tries its unreadable files again.
+// rereadAfter is how long a damaged node waits before it tries its unreadable files again.
 const rereadAfter = 30 * time.Second
 
 // OpenPatient starts a Patient in place of a node that Open has refused with the given cause. It
