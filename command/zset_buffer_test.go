@@ -70,7 +70,7 @@ func (b *board) rescore()       { b.run("ZADD", "z", b.rank(), b.member()) }
 // Below the level, no record may have the form that older nodes cannot read.
 func TestWriteBufferSavesRecordsAndChangesNoAnswer(t *testing.T) {
 	const members, rounds = 20_000, 3000
-	plain, buffered := newBoard(t, keyspace.LevelPosts-1, members), newBoard(t, keyspace.LevelPosts, members)
+	plain, buffered := newBoard(t, keyspace.LevelWriteBuffer-1, members), newBoard(t, keyspace.LevelWriteBuffer, members)
 	for range rounds {
 		plain.rescore()
 		buffered.rescore()
@@ -101,7 +101,7 @@ func TestWriteBufferSavesRecordsAndChangesNoAnswer(t *testing.T) {
 }
 
 func BenchmarkWriteBuffer(b *testing.B) {
-	for _, level := range []int{keyspace.LevelPosts - 1, keyspace.LevelPosts} {
+	for _, level := range []int{keyspace.LevelWriteBuffer - 1, keyspace.LevelWriteBuffer} {
 		z := newBoard(b, level, 100_000)
 		for range 100_000 {
 			z.rescore()

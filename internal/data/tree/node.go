@@ -20,11 +20,11 @@ type node struct {
 	form     uint8 // the level as it is encoded, perhaps with the bit buffered
 	dirty    bool  // Save must visit it; then its parent is dirty too
 	passed   bool  // it is dirty only because a node below it is, so Save need not write it
-	merged   bool  // it has taken posts since it was read, and so differs from its record
+	merged   bool  // it has taken buffered changes since it was read, and so differs from its record
 	size     int   // of the encoded items
 	items    []Item
 	children []child
-	emptied  []child // its record has these children too, but posts have removed all their items
+	emptied  []child // its record has these children too, but buffered changes have removed all their items
 	// encoded has the entries as they were last read or saved. Until the node changes, all its keys,
 	// values and separators are parts of these bytes.
 	encoded []byte
@@ -32,9 +32,9 @@ type node struct {
 
 type child struct {
 	number    uint64 // 0 until Save gives it one
-	count     int    // of its items, after the posts
+	count     int    // of its items, after the buffered changes
 	separator []byte // means nothing in the first child
-	posts     []byte // changes that its record lacks; see posts.go
+	changes   []byte // changes that its record lacks; see buffer.go
 	crowded   bool   // it, or a node below it
 	node      *node  // nil until it is read
 }
@@ -125,7 +125,7 @@ func (t *Tree) saveChildren(n *node) {
 		t.saveChildren(c.node)
 		if !c.node.passed {
 			t.store.Write(recordKey(keyspace.NodePrefix, t.id, c.number), c.node.encode(), keyspace.Node)
-			c.posts, c.crowded = nil, c.node.isCrowded()
+			c.changes, c.crowded = nil, c.node.isCrowded()
 		}
 		c.node.dirty, c.node.passed = false, false
 	}
@@ -222,8 +222,8 @@ func decodeChild(record []byte, level uint8, c *child, cache *Cache) (*node, err
 	d := decoder{rest: record, cache: cache}
 	n := d.entries(d.level())
 	fits := !d.bad && n.level == level-1
-	if fits && len(c.posts) > 0 {
-		fits = n.take(c.posts)
+	if fits && len(c.changes) > 0 {
+		fits = n.take(c.changes)
 	}
 	if !fits || n.count() != c.count {
 		return nil, fmt.Errorf("%w: node %d does not fit its parent", ErrDamaged, c.number)
@@ -292,7 +292,7 @@ func (d *decoder) entries(form uint8) *node {
 	if n := d.cache.take(form, d.rest); n != nil {
 		return n
 	}
-	if form == buffered { // a leaf has no posts
+	if form == buffered { // a leaf has no buffered changes
 		d.fail()
 	}
 	level := form &^ buffered
@@ -317,7 +317,7 @@ func (d *decoder) entries(form uint8) *node {
 		room -= count
 		c := child{number: number, count: int(count), separator: d.bytes()}
 		if form&buffered != 0 {
-			c.posts, c.crowded = d.buffer()
+			c.changes, c.crowded = d.buffer()
 		}
 		n.children = append(n.children, c)
 	}

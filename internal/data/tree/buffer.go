@@ -1,19 +1,20 @@
 package tree
 
 // This file has the write buffer. A caller that knows that a key is missing, or that it exists, need
-// not read a leaf to add or to remove it. The change becomes a post: a few bytes in the root's entry
+// not read a leaf to add or to remove it. The change is buffered: a few bytes in the root's entry
 // for the child that has the key. The idea is that of the B-epsilon tree.
 //
-// A node that is read takes the posts of its entry, in memory: a leaf applies them, and an inner
-// node passes them to its own entries. So no other code sees posts. They leave the entry when its
-// child is written. Hence every ordinary change carries posts down its own path, and that is the
-// only way in which they move. A change becomes an ordinary one when its entry in the root is full.
+// A node that is read takes the buffered changes of its entry, in memory: a leaf applies them, and
+// an inner node passes them to its own entries. So no other code sees them. They leave the entry
+// when its child is written. Hence every ordinary change carries them down its own path, and that
+// is the only way in which they move. A change becomes an ordinary one when its entry in the root
+// is full.
 //
 // So a change reads no node that it would not read without the buffer, and damage fails only the
 // changes whose keys lead to it. A removal splits nothing, so it needs no new record.
 //
-// Posts can collect where no ordinary change goes. Therefore an entry says whether a node below it
-// is crowded, and such an entry of the root takes no posts.
+// Buffered changes can collect where no ordinary change goes. Therefore an entry says whether a
+// node below it is crowded, and such an entry of the root takes no buffered changes.
 
 import (
 	"bytes"
@@ -25,36 +26,37 @@ import (
 )
 
 const (
-	// buffered is a bit of a node's level in its record. It says that the entries have posts.
+	// buffered is a bit of a node's level in its record. It says that the entries have buffered
+	// changes.
 	buffered = 0x80
-	// An entry of the root takes up to entryPostBytes, and no more than its share of rootPostBytes.
-	// More posts save writes, but every read must apply them.
-	entryPostBytes = 160
-	rootPostBytes  = 4 << 10
-	// An inner node is crowded with more than crowdedPostBytes, about three times as many as random
+	// An entry of the root takes up to entryBufferBytes, and no more than its share of rootBufferBytes.
+	// More buffered changes save writes, but every read must apply them.
+	entryBufferBytes = 160
+	rootBufferBytes  = 4 << 10
+	// An inner node is crowded with more than crowdedBufferBytes, about three times as many as random
 	// keys leave in it. A leaf is crowded when removals have left it with crowdedLeafBytes.
-	crowdedPostBytes = 6 << 10
-	crowdedLeafBytes = 2 * maxLeafBytes
+	crowdedBufferBytes = 6 << 10
+	crowdedLeafBytes   = 2 * maxLeafBytes
 )
 
 // PutMissing is Put for a key that is missing, and gets no value.
 func (t *Tree) PutMissing(key []byte) {
-	if !t.post(key, 1) {
+	if !t.bufferChange(key, 1) {
 		t.Put(key, nil)
 	}
 }
 
 // RemovePresent is Remove for a key that exists, and has no value.
 func (t *Tree) RemovePresent(key []byte) {
-	if !t.post(key, -1) {
+	if !t.bufferChange(key, -1) {
 		t.Remove(key)
 	}
 }
 
-// post returns false if the change must go to its leaf. Only a key that is shorter than any
-// separator that was cut off finds its child without a read. The last child gets no posts, so that
-// rising keys fill their nodes.
-func (t *Tree) post(key []byte, change int) bool {
+// bufferChange returns false if the change must go to its leaf. Only a key that is shorter than any
+// separator that was cut off finds its child without a read. The last child gets no buffered
+// changes, so that rising keys fill their nodes.
+func (t *Tree) bufferChange(key []byte, change int) bool {
 	root := t.root
 	if !t.Buffers || root.level == 0 || len(key) >= maxSeparatorBytes {
 		return false
@@ -66,12 +68,12 @@ func (t *Tree) post(key []byte, change int) bool {
 		return false
 	case c.node != nil && c.node.dirty: // it is written anyway
 		return false
-	case len(c.posts)+len(key) >= min(entryPostBytes, rootPostBytes/len(root.children)):
+	case len(c.changes)+len(key) >= min(entryBufferBytes, rootBufferBytes/len(root.children)):
 		return false
 	}
 	t.touch(root)
 	c.node = nil
-	c.addPost(key, change)
+	c.addChange(key, change)
 	t.unsaved = true
 	t.count += change
 	t.growth += change * Item{Key: key}.size()
@@ -83,12 +85,12 @@ func (n *node) route(key []byte) int {
 	return sort.Search(len(n.children)-1, func(i int) bool { return bytes.Compare(key, n.children[i+1].separator) < 0 })
 }
 
-func (c *child) addPost(key []byte, change int) {
-	c.posts = append(append(slices.Grow(c.posts, 1+len(key)), byte(2*len(key)+(1-change)/2)), key...)
+func (c *child) addChange(key []byte, change int) {
+	c.changes = append(append(slices.Grow(c.changes, 1+len(key)), byte(2*len(key)+(1-change)/2)), key...)
 	c.count += change
 }
 
-func (d *decoder) post() (key []byte, change int) {
+func (d *decoder) change() (key []byte, change int) {
 	n := d.uvarint()
 	if n/2 >= maxSeparatorBytes {
 		d.fail()
@@ -96,25 +98,26 @@ func (d *decoder) post() (key []byte, change int) {
 	return d.take(n / 2), 1 - 2*int(n%2)
 }
 
-// storedCount returns the count of the child's record, which lacks the posts.
+// storedCount returns the count of the child's record, which lacks the buffered changes.
 func (c *child) storedCount() int {
 	count := c.count
-	for d := (decoder{rest: c.posts}); len(d.rest) > 0; {
-		_, change := d.post()
+	for d := (decoder{rest: c.changes}); len(d.rest) > 0; {
+		_, change := d.change()
 		count -= change
 	}
 	return count
 }
 
-// take applies posts to a node that was just decoded. It returns false if they do not fit.
-func (n *node) take(posts []byte) bool {
+// take applies buffered changes to a node that was just decoded. It returns false if they do not
+// fit.
+func (n *node) take(changes []byte) bool {
 	n.encoded, n.merged = nil, true
-	d := decoder{rest: posts}
+	d := decoder{rest: changes}
 	for len(d.rest) > 0 {
-		key, change := d.post()
+		key, change := d.change()
 		if n.level > 0 {
 			c := &n.children[n.route(key)]
-			if c.addPost(key, change); c.count < 0 {
+			if c.addChange(key, change); c.count < 0 {
 				return false
 			}
 			continue
@@ -140,52 +143,52 @@ func (n *node) take(posts []byte) bool {
 	return !d.bad
 }
 
-// dropEmptied frees the children that posts have emptied, because n is written without them, or
-// is freed itself.
+// dropEmptied frees the children that buffered changes have emptied, because n is written without
+// them, or is freed itself.
 func (t *Tree) dropEmptied(n *node) {
 	t.drop(n.level, n.emptied)
 	n.emptied = nil
 }
 
-// buffer returns the bytes of the posts in n, and whether a node below it is crowded.
-func (n *node) buffer() (postBytes int, crowdedBelow bool) {
+// buffer returns the bytes of the buffered changes in n, and whether a node below it is crowded.
+func (n *node) buffer() (bufferBytes int, crowdedBelow bool) {
 	for i := range n.children {
-		postBytes += len(n.children[i].posts)
+		bufferBytes += len(n.children[i].changes)
 		crowdedBelow = crowdedBelow || n.children[i].crowded
 	}
-	return postBytes, crowdedBelow
+	return bufferBytes, crowdedBelow
 }
 
 // isCrowded reports whether n or a node below it is crowded.
 func (n *node) isCrowded() bool {
-	postBytes, crowdedBelow := n.buffer()
-	return crowdedBelow || postBytes > threshold.Bytes(crowdedPostBytes) || n.size > crowdedLeafBytes && len(n.items) > 1
+	bufferBytes, crowdedBelow := n.buffer()
+	return crowdedBelow || bufferBytes > threshold.Bytes(crowdedBufferBytes) || n.size > crowdedLeafBytes && len(n.items) > 1
 }
 
 // chooseForm sets n.form, and returns about the size of the encoded entries. A node without a buffer
 // has the form that all releases can read.
 func (n *node) chooseForm() (size int) {
-	postBytes, crowdedBelow := n.buffer()
+	bufferBytes, crowdedBelow := n.buffer()
 	n.form = n.level
-	if postBytes > 0 || crowdedBelow {
+	if bufferBytes > 0 || crowdedBelow {
 		n.form |= buffered
-		size = postBytes + 2*len(n.children)
+		size = bufferBytes + 2*len(n.children)
 	}
 	return size + n.size + n.innerSize()
 }
 
 // appendBuffer encodes the end of an entry in a buffered node, and makes c refer to the result.
 func (c *child) appendBuffer(b []byte) []byte {
-	n := 2 * uint64(len(c.posts))
+	n := 2 * uint64(len(c.changes))
 	if c.crowded {
 		n++
 	}
-	b = append(binary.AppendUvarint(b, n), c.posts...)
-	c.posts = b[len(b)-len(c.posts) : len(b) : len(b)]
+	b = append(binary.AppendUvarint(b, n), c.changes...)
+	c.changes = b[len(b)-len(c.changes) : len(b) : len(b)]
 	return b
 }
 
-func (d *decoder) buffer() (posts []byte, crowded bool) {
+func (d *decoder) buffer() (changes []byte, crowded bool) {
 	n := d.uvarint()
 	return d.take(n / 2), n%2 == 1
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
-// buffering is change for a tree that makes posts.
+// buffering is change for a tree that buffers changes.
 func (m *memory) buffering(fn func(t *Tree)) int {
 	return m.change(func(t *Tree) {
 		t.Buffers = true
@@ -22,15 +22,15 @@ func (m *memory) buffering(fn func(t *Tree)) int {
 	})
 }
 
-// survey returns the number of nodes with posts, and the size of the largest record.
-func (m *memory) survey() (withPosts, largest int) {
+// survey returns the number of nodes with buffered changes, and the size of the largest record.
+func (m *memory) survey() (withBuffers, largest int) {
 	for _, r := range m.records {
 		if r.kind == keyspace.Node && r.value[0]&buffered != 0 {
-			withPosts++
+			withBuffers++
 		}
 		largest = max(largest, len(r.value))
 	}
-	return withPosts, largest
+	return withBuffers, largest
 }
 
 // ranked returns a key of 20 bytes, as in the order of scores.
@@ -49,27 +49,27 @@ func spaced(n int) *memory {
 	return store
 }
 
-// poster changes a tree with posts and a slice alike.
-type poster struct {
+// bufferedWriter changes a buffered tree and a slice alike.
+type bufferedWriter struct {
 	model
 	common int // bytes with which all keys begin; long separators make a tree high
 	focus  int // if it is not 0, most changes are near this key
 	shrink bool
 }
 
-func (p *poster) key() []byte {
+func (p *bufferedWriter) key() []byte {
 	n := p.IntN(1 << 20)
 	if p.focus > 0 && p.IntN(8) > 0 {
 		n = p.focus + p.IntN(1<<12)
 	}
 	key := fmt.Appendf([]byte(strings.Repeat("5", p.common)), "%07d", n)
-	if p.IntN(6) == 0 { // too long for a post, and alike up to the end of a separator
+	if p.IntN(6) == 0 { // too long for a buffered change, and alike up to the end of a separator
 		key = fmt.Append(append(key[:len(key)-5], strings.Repeat("5", maxSeparatorBytes)...), p.IntN(100))
 	}
 	return key
 }
 
-func (p *poster) step(t *Tree) {
+func (p *bufferedWriter) step(t *Tree) {
 	key := p.key()
 	rank, found := slices.BinarySearchFunc(p.items, key, func(it Item, key []byte) int { return bytes.Compare(it.Key, key) })
 	switch op := p.IntN(1000); {
@@ -99,11 +99,11 @@ func (p *poster) step(t *Tree) {
 
 // A crash loses the commands that were not committed, and the cache. A new leader or a rollback
 // loses such commands too, while the cache keeps their nodes.
-func TestTreeWithPostsBehavesLikeASliceAcrossCrashes(t *testing.T) {
+func TestBufferedTreeBehavesLikeASliceAcrossCrashes(t *testing.T) {
 	seed := seedtest.New(t)
-	withPosts, highest := 0, uint8(0)
+	withBuffers, highest := 0, uint8(0)
 	for _, common := range []int{0, 20, 38} {
-		p := &poster{model: model{T: t, Rand: rand.New(rand.NewPCG(seed, uint64(common))), small: true}, common: common}
+		p := &bufferedWriter{model: model{T: t, Rand: rand.New(rand.NewPCG(seed, uint64(common))), small: true}, common: common}
 		store, cache := newMemory(), new(Cache)
 		committed, committedItems := maps.Clone(store.records), p.items
 		for round := range 5000 {
@@ -125,7 +125,7 @@ func TestTreeWithPostsBehavesLikeASliceAcrossCrashes(t *testing.T) {
 				t.Fatalf("round %d: %v", round, err)
 			}
 			n, _ := store.survey()
-			withPosts = max(withPosts, n)
+			withBuffers = max(withBuffers, n)
 			committed, committedItems = maps.Clone(store.records), slices.Clone(p.items)
 		}
 		store.discard()
@@ -136,13 +136,13 @@ func TestTreeWithPostsBehavesLikeASliceAcrossCrashes(t *testing.T) {
 			t.Errorf("%d records are left", len(store.records))
 		}
 	}
-	if withPosts < 10 || highest < 3 {
-		t.Errorf("the trees had posts in %d nodes at most, and reached level %d", withPosts, highest)
+	if withBuffers < 10 || highest < 3 {
+		t.Errorf("the trees had buffered changes in %d nodes at most, and reached level %d", withBuffers, highest)
 	}
 }
 
 // command makes a few changes, and returns the level of the root.
-func (p *poster) command(store *memory, cache *Cache) (level uint8) {
+func (p *bufferedWriter) command(store *memory, cache *Cache) (level uint8) {
 	tree := cache.Open(store, store.records["head"].value)
 	tree.Buffers, tree.maxKept = true, []int{0, maxKeptBytes}[p.IntN(2)]
 	for range 1 + p.IntN(8)/7 { // a tree may be used after Save
@@ -201,8 +201,9 @@ func TestRisingKeysFillTheirNodesDespiteTheBuffer(t *testing.T) {
 	}
 }
 
-// The scores of heartbeats only rise, so posts empty the old leaves, and no write comes there again.
-func TestLeavesThatPostsHaveEmptiedAreFreed(t *testing.T) {
+// The scores of heartbeats only rise, so buffered changes empty the old leaves, and no write comes
+// there again.
+func TestLeavesThatBufferedChangesHaveEmptiedAreFreed(t *testing.T) {
 	const keys = 5000
 	store := spaced(keys)
 	before := len(store.records)
@@ -220,7 +221,7 @@ func TestLeavesThatPostsHaveEmptiedAreFreed(t *testing.T) {
 func TestNoNodeGrowsWithoutLimit(t *testing.T) {
 	const target = 1000 * 1000
 	for name, carry := range map[string]func(t *Tree, n int){
-		"its neighbor carries the posts down": func(t *Tree, n int) { t.Put(ranked(target+100_000), fmt.Append(nil, n)) },
+		"its neighbor carries the buffered changes down": func(t *Tree, n int) { t.Put(ranked(target+100_000), fmt.Append(nil, n)) },
 		"only removals reach the leaf": func(t *Tree, n int) {
 			if n%2 == 1 {
 				t.Remove(fmt.Append(ranked(target), n))
@@ -236,7 +237,7 @@ func TestNoNodeGrowsWithoutLimit(t *testing.T) {
 				largest = max(largest, size)
 			}
 		}
-		if largest > 2*crowdedPostBytes {
+		if largest > 2*crowdedBufferBytes {
 			t.Errorf("%s: a record has %d bytes", name, largest)
 		}
 	}
@@ -259,7 +260,7 @@ func TestDamageFailsOnlyTheWritesThatLeadToIt(t *testing.T) {
 			t.Fatalf("write %d, to leaf %d: %v", n, at/perLeaf+1, err)
 		}
 	}
-	if _, largest := store.survey(); refused == 0 || largest > 2*crowdedPostBytes {
+	if _, largest := store.survey(); refused == 0 || largest > 2*crowdedBufferBytes {
 		t.Errorf("%d writes were refused, and a record has %d bytes", refused, largest)
 	}
 	if err := store.problems(); !errors.Is(err, ErrDamaged) {
