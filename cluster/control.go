@@ -34,10 +34,10 @@ type request[A any] interface {
 type envelope struct {
 	Op    string         `json:"op"`
 	From  string         `json:"from"`            // node id; empty if a node asks itself
-	Marks *watermark.Set `json:"marks,omitempty"` // if carriesMarks(Op), from feature level 3 on
+	Marks *watermark.Set `json:"marks,omitempty"` // if carriesWatermarks(Op), from feature level 3 on
 }
 
-func carriesMarks(op string) bool { return op == opState || op == opStatus }
+func carriesWatermarks(op string) bool { return op == opState || op == opStatus }
 
 // isReport reports whether the answer to an operation may exceed one packet.
 func isReport(op string) bool { return op == opStatus || op == opHealth || op == opTrace }
@@ -118,7 +118,7 @@ func (n *Node) sendToAddr(ctx context.Context, addr string, x exchange) error {
 
 func (n *Node) call(ctx context.Context, timeout time.Duration, addr string, x exchange) error {
 	head := envelope{Op: x.op, From: n.ID()}
-	if carriesMarks(x.op) {
+	if carriesWatermarks(x.op) {
 		head.Marks = n.watermarks.tell()
 	}
 	data, err := encodeRequest(head, x.request)
@@ -208,7 +208,7 @@ func (n *Node) HandleControl(ctx context.Context, from string, data []byte) ([]b
 		return nil, err
 	}
 	if head.Marks != nil {
-		n.hearMarks(head.From, head.Marks)
+		n.hearWatermarks(head.From, head.Marks)
 	}
 	if err := x.run(ctx, n, head.From); err != nil {
 		return nil, err
@@ -216,11 +216,11 @@ func (n *Node) HandleControl(ctx context.Context, from string, data []byte) ([]b
 	return json.Marshal(x.answer)
 }
 
-func (n *Node) hearMarks(from string, marks *watermark.Set) {
+func (n *Node) hearWatermarks(from string, watermarks *watermark.Set) {
 	n.serving.RLock()
 	defer n.serving.RUnlock()
 	if !n.closed.Load() {
-		n.watermarks.hear(from, marks)
+		n.watermarks.hear(from, watermarks)
 	}
 }
 

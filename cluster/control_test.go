@@ -7,20 +7,20 @@ import (
 )
 
 const (
-	wireSet   = `{"cluster_id":"c","members":[{"id":"n1"}]}`
-	wireDisk  = `{"fault":"damaged","stage":"copying"}`
-	wireMarks = `{"cluster_id":"c","of":{"n1":{"term":1,"index":2}}}`
-	wirePoint = `{"term":1,"digest":2}`
-	wireHead  = `"cluster_id":"c","prepared":` + wireSet + `,"removed":true,"joined":true,"ok":true,"reason":"r","max_level":4`
-	wireNode  = `,"fullness":1,"syncs":{"count":1},"marks":` + wireMarks + `,"sidelined":true,` +
+	wireSet        = `{"cluster_id":"c","members":[{"id":"n1"}]}`
+	wireDisk       = `{"fault":"damaged","stage":"copying"}`
+	wireWatermarks = `{"cluster_id":"c","of":{"n1":{"term":1,"index":2}}}`
+	wirePoint      = `{"term":1,"digest":2}`
+	wireHead       = `"cluster_id":"c","prepared":` + wireSet + `,"removed":true,"joined":true,"ok":true,"reason":"r","max_level":4`
+	wireNode       = `,"fullness":1,"syncs":{"count":1},"marks":` + wireWatermarks + `,"sidelined":true,` +
 		`"memory":{"bytes":1,"default":true},"backlog":1,"slow_syncs":1,"earlier_syncs":2,"delay":3,"unanswered":true`
 )
 
 // releasedMessages has the fields that release 0.7 sends with each operation, and with its answer.
 var releasedMessages = map[string]struct{ request, answer string }{
-	"state": {`,"time":1,"marks":` + wireMarks, wireNode + `,"last_index":1,"applied":2,"term":3,"impaired":"i","clocks":{"cluster":4},` +
+	"state": {`,"time":1,"marks":` + wireWatermarks, wireNode + `,"last_index":1,"applied":2,"term":3,"impaired":"i","clocks":{"cluster":4},` +
 		`"disk":` + wireDisk + `,"replaces":"n2","level":3,"level_waits":"w"`},
-	"status":      {`,"marks":` + wireMarks, wireNode + `,"status":` + zeroJSON[Status]()},
+	"status":      {`,"marks":` + wireWatermarks, wireNode + `,"status":` + zeroJSON[Status]()},
 	"health":      {``, `,"health":` + zeroJSON[Health]()},
 	"reach":       {`,"bytes":1`, `,"impaired":"i","reached":["n2"],"times":{"n2":1},"choked":["n3"]`},
 	"read-index":  {`,"waiting":true,"everyone":true,"claim":{"term":1,"voters":["n1"]}`, `,"last_index":1,"now":2,"unconfirmed":true`},

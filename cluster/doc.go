@@ -52,7 +52,7 @@
 //
 //	Node          gossip joiner, membership loop
 //	Group         watch on the disk, pace and delays, sync of the log, snapshotter, comparison of
-//	              clocks, watchdog, requests for read indexes, saving of marks, check of snapshots
+//	              clocks, watchdog, requests for read indexes, saving of watermarks, check of snapshots
 //	raftInstance  one run of raft: leadership monitor, watches for silence, crashes, progress and full
 //	              disks, failover, proposer, completer, deadline sweeper, expiry sweep, round runner
 package cluster

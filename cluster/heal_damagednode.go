@@ -19,12 +19,12 @@ import (
 // changes no data. It tells the other nodes what has happened, and asks the leader whether it may
 // heal (heal.go).
 type Patient struct {
-	node   *Node // without a group
-	fault  datadir.Fault
-	detail string
-	marks  datadir.Marks
-	files  string // datadir.Outline at the beginning
-	unread bool   // the disk has failed a read, and may recover
+	node       *Node // without a group
+	fault      datadir.Fault
+	detail     string
+	watermarks datadir.Marks
+	files      string // datadir.Outline at the beginning
+	unread     bool   // the disk has failed a read, and may recover
 }
 
 // rereadAfter is how long a damaged node waits before it tries its unreadable files again.
@@ -40,8 +40,8 @@ func OpenPatient(cfg Config, cause error) (*Patient, error) {
 	p := &Patient{node: n, fault: datadir.FaultOf(cause), files: datadir.Outline(n.cfg.Host.Disk(), n.cfg.Dir)}
 	p.unread = errors.Is(cause, vfs.ErrUnreadable)
 	p.detail, _, _ = strings.Cut(cause.Error(), "; "+datadir.RejoinAdvice)
-	if marks, err := datadir.ReadMarks(n.cfg.Host.Disk(), n.cfg.Dir); err == nil && marks.ClusterID == n.ClusterID() {
-		p.marks = marks
+	if watermarks, err := datadir.ReadMarks(n.cfg.Host.Disk(), n.cfg.Dir); err == nil && watermarks.ClusterID == n.ClusterID() {
+		p.watermarks = watermarks
 	}
 	if err = n.CanHeal(p.fault); err == nil {
 		err = n.startGossip(false)
@@ -71,20 +71,20 @@ func (p *Patient) State() *DiskState {
 // should open them again. Any other error says why the node will not heal.
 func (p *Patient) Wait(ctx context.Context) (datadir.Healing, error) {
 	n := p.node
-	own := p.marks.Of[n.ID()]
+	own := p.watermarks.Of[n.ID()]
 	for {
 		c := triage.Case{Node: triage.Member{Fault: p.fault}}
 		if p.fault == datadir.Empty && time.Since(n.opened) < n.cfg.Timing.Replace {
 			c.Late = fmt.Sprintf("--replace-after (%s)", n.cfg.Timing.Replace)
 		}
-		d := n.decide(ctx, c, own.Index, fsm.Point{Term: own.Term, Start: p.marks.Start, Committed: true})
+		d := n.decide(ctx, c, own.Index, fsm.Point{Term: own.Term, Start: p.watermarks.Start, Committed: true})
 		switch {
 		case datadir.Outline(n.cfg.Host.Disk(), n.cfg.Dir) != p.files:
 			return datadir.Healing{}, datadir.ErrReplaced
 		case d.leader.Removed:
 			return datadir.Healing{}, errors.New(d.Reason)
 		case d.Action == triage.Heal:
-			d.KeepFiles = d.KeepFiles || own.Index == 0 // without marks, nobody knows what the node has committed
+			d.KeepFiles = d.KeepFiles || own.Index == 0 // without watermarks, nobody knows what the node has committed
 			return n.healingOf(p.fault, p.detail, d), nil
 		case p.unread && time.Since(n.opened) > rereadAfter:
 			return datadir.Healing{}, datadir.ErrReplaced

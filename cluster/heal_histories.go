@@ -43,7 +43,7 @@ func (g *Group) lacksApplied(candidate string, last datadir.Mark) bool {
 	if _, term := g.logEnd(); last.Term <= term {
 		return false // so an ordinary failover asks nothing
 	}
-	applied := g.mark()
+	applied := g.lastApplied()
 	if last.Index < applied.Index {
 		return true
 	}
@@ -117,7 +117,7 @@ func (g *Group) missedNewVoters(ctx context.Context, id string) (bool, error) {
 // The argument is the logged time before the first write of this term.
 func (s *raftInstance) stampTerm(ctx context.Context, before int64) {
 	g := s.group
-	failover := time.Since(s.transport.Replicated.Get()) < 2*marksPause // too soon for a restore
+	failover := time.Since(s.transport.Replicated.Get()) < 2*watermarksPause // too soon for a restore
 	if before == 0 || len(s.servers()) == 1 || failover {
 		return
 	}

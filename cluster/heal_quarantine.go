@@ -158,7 +158,7 @@ func (n *Node) resume(pardon datadir.Pardon) {
 // reviewReadmission asks again while no leader was elected since the readmission. The node with the
 // most advanced log may be gone, or may have been set back again.
 func (n *Node) reviewReadmission(ctx context.Context) {
-	if _, _, _, led := n.group.Leader(); led || !n.group.quarantine.onProbation(n.group.mark()) {
+	if _, _, _, led := n.group.Leader(); led || !n.group.quarantine.onProbation(n.group.lastApplied()) {
 		return
 	}
 	old, d := n.identity.Get().Pardon, n.survey(ctx, triage.Case{Node: triage.Member{ID: n.ID(), Fault: datadir.SetBack}})

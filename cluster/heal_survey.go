@@ -37,7 +37,7 @@ type logReport struct {
 
 // reportLog returns nil if the log cannot be read.
 func (g *Group) reportLog() *logReport {
-	applied, servers := g.mark(), g.servers()
+	applied, servers := g.lastApplied(), g.servers()
 	r := &logReport{End: applied, Term: g.stable.Term(), Pardoned: g.quarantine.onProbation(applied), Applied: applied.Index, Point: g.logs.Point(applied.Index), Manual: g.cfg.OnHeal == nil}
 	r.Voters, _ = votersOf(servers, "")
 	for _, server := range servers {
@@ -62,8 +62,8 @@ func (g *Group) reportLog() *logReport {
 			r.Earlier, _ = votersOf(committed.Servers, "")
 		}
 	}
-	if marks := g.watermarks.tell(); marks != nil {
-		for _, mark := range marks.Of {
+	if watermarks := g.watermarks.tell(); watermarks != nil {
+		for _, mark := range watermarks.Of {
 			r.Term = max(r.Term, mark.Term)
 		}
 	}

@@ -13,14 +13,15 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/watermark"
 )
 
-// withoutMarks makes the node that holds the level back hear no marks, like a release before them.
-type withoutMarks struct {
+// withoutWatermarks makes the node that holds the level back hear no watermarks, like a release
+// before them.
+type withoutWatermarks struct {
 	Peers
 	levels *heldLevels
 	self   string
 }
 
-func (p withoutMarks) Call(ctx context.Context, addr string, ch Channel, req []byte) ([]byte, error) {
+func (p withoutWatermarks) Call(ctx context.Context, addr string, ch Channel, req []byte) ([]byte, error) {
 	to, _, _ := strings.Cut(addr, "@")
 	if held := p.levels.held.Load(); ch != Control || held != p.self && held != datadir.NameOf(to) {
 		return p.Peers.Call(ctx, addr, ch, req)
@@ -47,7 +48,7 @@ func TestMachineThatWasSetBackToAnEarlierReleaseLosesNoWrite(t *testing.T) {
 		l := holding("n1")
 		c := newTestCluster(t, func(cfg *Config) {
 			l.install(cfg)
-			cfg.Peers = withoutMarks{cfg.Peers, l, cfg.NodeID}
+			cfg.Peers = withoutWatermarks{cfg.Peers, l, cfg.NodeID}
 		})
 		nodes := c.three()
 		c.spread("first")
@@ -56,7 +57,7 @@ func TestMachineThatWasSetBackToAnEarlierReleaseLosesNoWrite(t *testing.T) {
 		nodes = c.startAgain(nodes...)
 		restored, away := nodes[0], nodes[2]
 		c.finalize()
-		mark := restored.group.mark()
+		mark := restored.group.lastApplied()
 		clustertest.While(t, "n3 has saved no mark of n1", func() bool {
 			away.ClusterStatus(t.Context())
 			saved, err := datadir.ReadMarks(away.cfg.Host.Disk(), away.cfg.Dir)
@@ -110,7 +111,7 @@ func TestCandidateThatLacksAnAppliedEntryGetsNoVote(t *testing.T) {
 		c.awaitValue(sound, "later", "1")
 		old.group.supervisor.pause() // it keeps its log
 		c.isolate(old, false)
-		applied := voter.group.mark()
+		applied := voter.group.lastApplied()
 		if voter.watermarks.mayVoteFor(old.ID(), applied.Index-1, 900) || voter.watermarks.mayVoteFor(old.ID(), applied.Index+5, 900) {
 			t.Error("a higher term wins the vote, and nobody could follow that leader")
 		}

@@ -314,7 +314,7 @@ func (r *rack) set(key, value string) {
 	r.await("SET "+key, func() bool { return r.leader().do("SET "+key+" "+value) == "+OK" })
 }
 
-// work writes for some seconds, and gives the nodes time to save their marks.
+// work writes for some seconds, and gives the nodes time to save their watermarks.
 func (r *rack) work() {
 	r.t.Helper()
 	for i := range 5 {

@@ -75,7 +75,7 @@ func TestNodeThatWasSetBackBesideALeaderComesBackAsANewOne(t *testing.T) {
 
 // Only the candidate reaches both the node that remembers and the one that was set back. The node
 // that remembers has a short log, and the candidate was away before the copy was made.
-func TestCandidateCarriesTheMarksBetweenItsVoters(t *testing.T) {
+func TestCandidateCarriesTheWatermarksBetweenItsVoters(t *testing.T) {
 	t.Parallel()
 	withRack(t, 5, nil, func(r *rack) {
 		roles := r.roles()
@@ -187,7 +187,7 @@ func TestLastCopyIsKeptAndRaisesTheAlarm(t *testing.T) {
 	})
 }
 
-func TestIdleClusterSavesNoMarks(t *testing.T) {
+func TestIdleClusterSavesNoWatermarks(t *testing.T) {
 	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		m := r.roles()[1]
@@ -357,7 +357,7 @@ func TestRestoreWaitsForAStandbyThatMayHaveMore(t *testing.T) {
 }
 
 // setBackUnnoticed writes "order" without one node, and sets another one back before anybody has
-// its new mark. Only the leader still runs afterwards.
+// its new watermark. Only the leader still runs afterwards.
 func (r *rack) setBackUnnoticed() (whole, restored, away *rackMachine) {
 	roles := r.roles()
 	whole, restored, away = roles[0], roles[1], roles[2]

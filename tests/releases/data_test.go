@@ -92,7 +92,7 @@ func TestClustersOpenWholeAndTheirBackupsContinue(t *testing.T) {
 		nodes := newNodes(t, home, 3)
 		moveAddresses(t, nodes, want.Addresses)
 		if want.LevelThree != nil {
-			want.LevelThree.wantMarks(t, nodes)
+			want.LevelThree.wantWatermarks(t, nodes)
 		}
 		p.serve(t, nodes, secretFlags(home)...)
 		for _, n := range nodes {

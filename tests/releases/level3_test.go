@@ -20,7 +20,7 @@ import (
 )
 
 // levelThree is what a release with feature level 3 stores beside that of level 2: the times of
-// hash fields, functions, scripts in records of their own, renewals, etcd's roles, and marks.
+// hash fields, functions, scripts in records of their own, renewals, etcd's roles, and watermarks.
 type levelThree struct {
 	Replies   map[string]string // of reads in collectionsDB
 	BriefEnds int64             // the only field of briefHash expires at this time, in ms since 1970
@@ -28,7 +28,7 @@ type levelThree struct {
 	// later.
 	Renewed, Younger string
 	Rights           string // of etcd's role and its user
-	// Marks has, for each directory, the marks that it remembers by the ids of the nodes.
+	// Marks has, for each directory, the watermarks that it remembers by the ids of the nodes.
 	Marks map[string]map[string]datadir.Mark
 }
 
@@ -111,8 +111,9 @@ func etcdRights(t *testing.T, n *node) string {
 	return fmt.Sprint(askEtcd(t, n, "auth/role/get", `"role":"app"`).mustWork(t).Perm, askEtcd(t, n, "auth/user/get", `"name":"operator"`).mustWork(t).Roles)
 }
 
-// noteMarks reads the marks of nodes that have ended, without the code that wantMarks tests.
-func (three *levelThree) noteMarks(t *testing.T, nodes []*node) {
+// noteWatermarks reads the watermarks of nodes that have ended, without the code that
+// wantWatermarks tests.
+func (three *levelThree) noteWatermarks(t *testing.T, nodes []*node) {
 	if time.Now().UnixMilli() >= three.BriefEnds {
 		t.Fatal("a field has expired too early; record the release again")
 	}
@@ -174,8 +175,8 @@ func timeLeft(t *testing.T, c *redis.Client, lease string) int64 {
 	return info[slices.Index(info, any("remaining"))+1].(int64)
 }
 
-// wantMarks checks that this version reads the marks in the directories of a cluster.
-func (three *levelThree) wantMarks(t *testing.T, nodes []*node) {
+// wantWatermarks checks that this version reads the watermarks in the directories of a cluster.
+func (three *levelThree) wantWatermarks(t *testing.T, nodes []*node) {
 	t.Helper()
 	for _, n := range nodes {
 		marks, err := datadir.ReadMarks(vfs.OS(), n.dir)
@@ -185,8 +186,8 @@ func (three *levelThree) wantMarks(t *testing.T, nodes []*node) {
 	}
 }
 
-// wantSameIDs checks that the nodes have the ids that the marks name. A node gets a new one if this
-// version takes its directory for damaged or set back, and heals it.
+// wantSameIDs checks that the nodes have the ids that the watermarks name. A node gets a new one if
+// this version takes its directory for damaged or set back, and heals it.
 func (three *levelThree) wantSameIDs(t *testing.T, nodes []*node) {
 	t.Helper()
 	for _, n := range nodes {

@@ -169,7 +169,7 @@ func (p program) writeCluster(t *testing.T, home string, s *stored) {
 		s.Addresses = append(s.Addresses, n.peer, n.gossip)
 	}
 	if s.LevelThree != nil {
-		s.LevelThree.noteMarks(t, nodes)
+		s.LevelThree.noteWatermarks(t, nodes)
 	}
 }
 

@@ -15,7 +15,7 @@ var checkerChanges = []change{
 	}},
 	// A node that has not applied its log again takes that for a rollback, and gives up its data.
 	{"restart-is-set-back", simulation, `keeps its id`, edits{
-		{"cluster/heal_watermarks.go", `g.mark().Max(datadir.Mark{Term: term, Index: index})`, `g.mark().Max(datadir.Mark{Term: 0 * term, Index: 0 * index})`},
+		{"cluster/heal_watermarks.go", `g.lastApplied().Max(datadir.Mark{Term: term, Index: index})`, `g.lastApplied().Max(datadir.Mark{Term: 0 * term, Index: 0 * index})`},
 	}},
 	// A node that returns with an abandoned history stops the majority.
 	{"last-copy-stops-the-majority", simulation, `another history`, edits{

@@ -44,7 +44,7 @@ func directoryFault(c *harness.Cluster) fault {
 }
 
 // setBack copies the directory of a stopped node, and lets the node run until all others have saved
-// a later mark of it. Then it stops the node, and puts the copy in place.
+// a later watermark of it. Then it stops the node, and puts the copy in place.
 func setBack(c *harness.Cluster, n *harness.Node) error {
 	before := filepath.Join(c.T.TempDir(), "before")
 	if err := os.CopyFS(before, os.DirFS(n.Data)); err != nil {
@@ -57,7 +57,7 @@ func setBack(c *harness.Cluster, n *harness.Node) error {
 	n.Start()
 	noticed := func() bool {
 		for _, other := range c.Others(n) {
-			marks, _ := datadir.ReadMarks(vfs.OS(), other.Data) // no file, no mark
+			marks, _ := datadir.ReadMarks(vfs.OS(), other.Data) // no file, no watermark
 			if marks.Of[copied.RaftID].Compare(datadir.Mark{Term: copied.LastTerm, Index: copied.Last}) <= 0 {
 				return false
 			}

@@ -85,7 +85,7 @@ func (m *machine) whole() error {
 }
 
 // setBack copies the disk of a running node, and puts the copy back later. It keeps to the
-// guarantee: the other nodes have saved a mark from after the copy.
+// guarantee: the other nodes have saved a watermark from after the copy.
 func setBack(m *machine) {
 	var copied *simdisk.Mem
 	m.locked(func() { copied = m.disk.CrashClone(rand.New(rand.NewPCG(rand.Uint64(), 0))) })
@@ -99,7 +99,7 @@ func setBack(m *machine) {
 		for _, other := range m.w.machines {
 			var disk *simdisk.Mem
 			other.locked(func() { disk = other.disk.CrashClone(rand.New(rand.NewPCG(1, 0))) })
-			if marks, _ := datadir.ReadMarks(disk, dataDir); other != m && marks.Of[id].Compare(beyond) <= 0 { // no file, no mark
+			if marks, _ := datadir.ReadMarks(disk, dataDir); other != m && marks.Of[id].Compare(beyond) <= 0 { // no file, no watermark
 				err = errors.New("it would not notice")
 			}
 		}

@@ -11,18 +11,18 @@ import (
 // MarksFile has a Marks as one line of JSON, and then the CRC-32 of that line in hexadecimal.
 const MarksFile = watermark.File
 
-// Mark names an entry of the log.
+// Mark is a watermark. It names an entry of the log.
 type Mark struct {
 	Term  uint64 `json:"term"`
 	Index uint64 `json:"index"`
 }
 
-// Compare orders marks as Raft orders the ends of logs.
+// Compare orders watermarks as Raft orders the ends of logs.
 func (m Mark) Compare(other Mark) int {
 	return cmp.Or(cmp.Compare(m.Term, other.Term), cmp.Compare(m.Index, other.Index))
 }
 
-// Max returns the later of two marks.
+// Max returns the later of two watermarks.
 func (m Mark) Max(other Mark) Mark {
 	if m.Compare(other) < 0 {
 		return other
@@ -38,8 +38,8 @@ type Marks struct {
 	Of        map[string]Mark `json:"of"` // by node id
 	// Voters is only in the file. A node whose log is damaged knows the voters from nothing else.
 	Voters []string `json:"voters,omitempty"`
-	// Start is only in the file too. It is the fsm.Point.Start of the node's own mark, and tells that
-	// entry from another one with the same term and index.
+	// Start is only in the file too. It is the fsm.Point.Start of the node's own watermark, and tells
+	// that entry from another one with the same term and index.
 	Start uint32 `json:"start,omitempty"`
 }
 
@@ -48,7 +48,7 @@ type Pardon struct {
 	// Floor is the end of the most advanced log among the voters. The node helps to elect no
 	// candidate whose log ends earlier.
 	Floor Mark `json:"floor"`
-	// Term is higher than any term that a voter had reached. Marks of earlier terms count no more.
+	// Term is higher than any term that a voter had reached. Watermarks of earlier terms count no more.
 	Term uint64 `json:"term"`
 }
 
