@@ -25,7 +25,7 @@ func (g *Group) keepTime() {
 			}
 		}
 		g.clock.Warn(g.ClockCorrection())
-		if err := g.clock.Mark(g.cfg.Host.Disk(), g.dir); err != nil {
+		if err := g.clock.SaveAnchor(g.cfg.Host.Disk(), g.dir); err != nil {
 			g.log.Debug("cannot save the cluster's time: after a restart, this node asks the others for it", "error", err)
 		}
 	})

@@ -56,7 +56,7 @@ func (n *Node) CheckStale() error {
 	return n.group.quarantine.takesPart()
 }
 
-// Age implements feed.Marks.
+// Age implements feed.Staleness.
 func (r *reads) Age() (age time.Duration, known bool) {
 	r.group.steady.Look() // the machine may have been suspended since it caught up
 	return r.lastAge()
@@ -71,7 +71,7 @@ func (r *reads) lastAge() (age time.Duration, known bool) {
 	return r.group.steady.Now() - at, true
 }
 
-// Freshen implements feed.Marks.
+// Freshen implements feed.Staleness.
 func (r *reads) Freshen(ctx context.Context) error {
 	_, err := r.forAge.Wait(ctx)
 	return err

@@ -42,7 +42,7 @@ type Reply struct {
 	form form // see reply_forms.go
 
 	// Only an error has the next three; see reply_cause.go.
-	mark
+	causeTag
 	outcome     Outcome
 	beyondLimit bool // the same command would be refused again
 
@@ -185,7 +185,7 @@ func (r *Reply) Size() int {
 
 // String returns the reply as redis-cli shows it, for logs, tests and tools.
 func (r Reply) String() string {
-	mark := ") "
+	causeTag := ") "
 	switch r.kind {
 	case KindNone:
 		return "(no reply)"
@@ -204,13 +204,13 @@ func (r Reply) String() string {
 	case KindBool:
 		return "(" + strconv.FormatBool(r.num != 0) + ")"
 	case KindSet:
-		mark = "~ "
+		causeTag = "~ "
 	case KindMap:
-		mark = "# "
+		causeTag = "# "
 	}
 	var lines []string
 	for elem := range r.All() {
-		number := strconv.Itoa(len(lines)+1) + mark
+		number := strconv.Itoa(len(lines)+1) + causeTag
 		indent := strings.Repeat(" ", len(number))
 		lines = append(lines, number+strings.ReplaceAll(elem.String(), "\n", "\n"+indent))
 	}

@@ -29,8 +29,8 @@ const (
 	CauseNoMemory                 // the keys fill the memory
 )
 
-// mark is embedded in Reply, so that refusal.Of finds the cause.
-type mark = refusal.Mark
+// causeTag is embedded in Reply, so that refusal.Of finds the cause.
+type causeTag = refusal.Tag
 
 // publicCauses has the causes of package refusal that this package names.
 var publicCauses = map[refusal.Cause]Cause{
@@ -46,14 +46,14 @@ func (r Reply) Cause() Cause {
 	if r.kind != KindError {
 		return CauseOther
 	}
-	return publicCauses[refusal.Of(r.mark)]
+	return publicCauses[refusal.Of(r.causeTag)]
 }
 
 // decodeError turns the text of an error into a reply with its outcome and cause. It is the only
 // function that reads them from a text. A node's own errors pass through it like those of a peer,
 // so that a client gets the same treatment at the leader and at a follower.
 func decodeError(text string) Reply {
-	r := Reply{kind: KindError, text: text, mark: refusal.Decode(text), outcome: OutcomeFailed}
+	r := Reply{kind: KindError, text: text, causeTag: refusal.Decode(text), outcome: OutcomeFailed}
 	switch code, _, _ := strings.Cut(text, " "); code {
 	case codeTryAgain, codeRedirect:
 		r.outcome = OutcomeNotApplied
@@ -66,7 +66,7 @@ func decodeError(text string) Reply {
 	case "NOAUTH", "NOPERM", "WRONGPASS":
 		r.outcome = OutcomeDenied
 	}
-	switch cause := refusal.Of(r.mark); {
+	switch cause := refusal.Of(r.causeTag); {
 	case strings.HasPrefix(text, replyTooLong):
 		r.outcome = OutcomeApplied
 	case strings.HasPrefix(text, notAnswered), cause == refusal.Settled:

@@ -334,8 +334,8 @@ func TestLongScriptKeepsNoOldVersions(t *testing.T) {
 				for range 1000 {
 					tx.Try(func() bool { lines("INCR n")(tx); return true })
 				}
-				if tx.Try(func() bool { lines("INCR n")(tx); return false }); tx.overlay.mark() > 10 {
-					t.Errorf("%d versions of one key are kept", tx.overlay.mark())
+				if tx.Try(func() bool { lines("INCR n")(tx); return false }); tx.overlay.savepoint() > 10 {
+					t.Errorf("%d versions of one key are kept", tx.overlay.savepoint())
 				}
 				return true
 			})

@@ -214,14 +214,14 @@ func TestLargeDelKeepsNoStepForEachKey(t *testing.T) {
 		}
 	}
 	add(0, 1000)
-	mark, size := o.mark(), e.size
+	savepoint, size := o.savepoint(), e.size
 	add(1000, 2000)
 	written := 0
 	o.eachWritten(e, func(string) { written++ })
 	if len(o.undo) != 2 || written != 2000 {
 		t.Errorf("%d steps stand for %d keys", len(o.undo), written)
 	}
-	if o.rollback(e, mark); len(e.effects) != 1000 || len(o.keys) != 1000 || e.size != size {
+	if o.rollback(e, savepoint); len(e.effects) != 1000 || len(o.keys) != 1000 || e.size != size {
 		t.Errorf("%d effects on %d keys are left, with %d bytes instead of %d", len(e.effects), len(o.keys), e.size, size)
 	}
 }

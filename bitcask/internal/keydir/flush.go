@@ -59,8 +59,8 @@ func (d *Keydir) LoadFlushes() {
 	v.Range(nil, func(key []byte, it Item) { d.flushes.count(key, &it, 1) })
 }
 
-// mark sets it.Stale.
-func (f *flushes) mark(key []byte, it *Item) {
+// markStale sets it.Stale.
+func (f *flushes) markStale(key []byte, it *Item) {
 	if versions := f.versions.Load(); versions != nil {
 		it.Stale = versions.Stale(key, it.Version)
 	}

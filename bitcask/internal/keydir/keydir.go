@@ -109,7 +109,7 @@ func (d *Keydir) GetAhead(key []byte, ahead func(segment, offset uint32)) (it It
 		return it, false
 	}
 	s.load(i, &it)
-	d.flushes.mark(key, &it)
+	d.flushes.markStale(key, &it)
 	return it, true
 }
 
@@ -117,7 +117,7 @@ func (d *Keydir) GetAhead(key []byte, ahead func(segment, offset uint32)) (it It
 func (d *Keydir) Put(key []byte, it Item) (old Item, replaced bool) {
 	replaced, _ = d.update(key, &it, &old, false)
 	if replaced {
-		d.flushes.mark(key, &old)
+		d.flushes.markStale(key, &old)
 		d.flushes.count(key, &old, -1)
 	}
 	return old, replaced
@@ -247,7 +247,7 @@ func (d *Keydir) Delete(key []byte) (old Item, existed bool) {
 	s.load(i, &old)
 	s.remove(d, i)
 	s.collect(d)
-	d.flushes.mark(key, &old)
+	d.flushes.markStale(key, &old)
 	d.flushes.count(key, &old, -1)
 	return old, true
 }

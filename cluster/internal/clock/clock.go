@@ -63,13 +63,13 @@ const (
 
 // Clock is this node's copy of the cluster's clock. Times are in nanoseconds since 1970.
 type Clock struct {
-	// SinceBoot is the uptime for Resume and Mark. Set it before the first call.
+	// SinceBoot is the uptime for Resume and SaveAnchor. Set it before the first call.
 	SinceBoot Uptime
 
 	wall   func() time.Time     // wall clock of this machine; it may jump
 	steady func() time.Duration // time since this process began; it does not jump
 	log    *slog.Logger
-	marked mark // the last mark that was saved; owned by the goroutine that calls Mark
+	marked anchor // the last anchor that was saved; owned by the goroutine that calls SaveAnchor
 
 	line  atomic.Pointer[timeline]
 	doubt atomic.Int64 // see Doubt

@@ -63,38 +63,38 @@ func (s *Steady) Look() {
 	}
 }
 
-// mark lets the next process on this machine compute the cluster's time from the machine's uptime,
+// anchor lets the next process on this machine compute the cluster's time from the machine's uptime,
 // which continues whatever happens to the wall clock.
-type mark struct {
+type anchor struct {
 	Boot   string        `json:"boot"`   // identifies the last start of the machine
 	Uptime time.Duration `json:"uptime"` // when the node was last told the time
 	Time   int64         `json:"time"`   // cluster time at that uptime, ns since 1970
 }
 
 const (
-	// File is the name of the JSON file that holds the mark.
+	// File is the name of the JSON file that holds the anchor.
 	File = "clock.json"
-	// markDrift is how far the time may differ from the mark before a new mark is written.
-	markDrift = 250 * time.Millisecond
+	// anchorDrift is how far the time may differ from the anchor before a new anchor is written.
+	anchorDrift = 250 * time.Millisecond
 )
 
-// Resume continues from the mark of an earlier process. Without a valid mark, the other nodes tell
-// the time.
+// Resume continues from the anchor of an earlier process. Without a valid anchor, the other nodes
+// tell the time.
 func (c *Clock) Resume(fs vfs.FS, dir string) {
-	var mark mark
+	var anchor anchor
 	data, err := vfs.ReadFile(fs, filepath.Join(dir, File))
 	boot, uptime := c.SinceBoot.read()
-	if err != nil || json.Unmarshal(data, &mark) != nil || boot == "" || mark.Boot != boot || uptime < mark.Uptime {
+	if err != nil || json.Unmarshal(data, &anchor) != nil || boot == "" || anchor.Boot != boot || uptime < anchor.Uptime {
 		return
 	}
-	c.Follow(mark.Time + int64(uptime-mark.Uptime))
-	c.told -= uptime - mark.Uptime
-	c.marked = mark
+	c.Follow(anchor.Time + int64(uptime-anchor.Uptime))
+	c.told -= uptime - anchor.Uptime
+	c.marked = anchor
 }
 
-// Mark saves the time for the next process. It writes nothing if the time is unknown, or if the
-// last mark is young and still right.
-func (c *Clock) Mark(fs vfs.FS, dir string) error {
+// SaveAnchor saves the time for the next process. It writes nothing if the time is unknown, or if
+// the last anchor is young and still right.
+func (c *Clock) SaveAnchor(fs vfs.FS, dir string) error {
 	_, before := c.SinceBoot.read()
 	now := c.Read().Cluster
 	c.mu.Lock()
@@ -104,18 +104,18 @@ func (c *Clock) Mark(fs vfs.FS, dir string) error {
 	if uptime-before > suspendedLeast {
 		return nil // this process was paused, so now and uptime are from different moments
 	}
-	mark := mark{Boot: boot, Uptime: uptime - silence, Time: now - int64(silence)}
-	age := mark.Uptime - c.marked.Uptime
-	drift := time.Duration(mark.Time-c.marked.Time) - age
-	if now == 0 || boot == "" || c.marked.Boot == boot && drift.Abs() < markDrift && age < trusted/2 {
+	anchor := anchor{Boot: boot, Uptime: uptime - silence, Time: now - int64(silence)}
+	age := anchor.Uptime - c.marked.Uptime
+	drift := time.Duration(anchor.Time-c.marked.Time) - age
+	if now == 0 || boot == "" || c.marked.Boot == boot && drift.Abs() < anchorDrift && age < trusted/2 {
 		return nil
 	}
-	data, err := json.Marshal(mark)
+	data, err := json.Marshal(anchor)
 	if err == nil {
 		err = vfs.WriteFileAtomic(fs, dir, File, data)
 	}
 	if err == nil {
-		c.marked = mark
+		c.marked = anchor
 	}
 	return err
 }

@@ -25,7 +25,7 @@ func TestRestartedNodeKnowsTheTime(t *testing.T) {
 	}
 	first := start()
 	first.Compare([]Reading{first.Read().asOf(first.steady())}, 1)
-	if err := first.Mark(disk, "group"); err != nil {
+	if err := first.SaveAnchor(disk, "group"); err != nil {
 		t.Fatal(err)
 	}
 	ahead = time.Hour
@@ -73,7 +73,7 @@ func TestRestartsDoNotRenewTheTime(t *testing.T) {
 	c.Follow(time.Now().UnixNano())
 	for i := range 3 {
 		uptime += 6 * time.Minute
-		if err := c.Mark(disk, "group"); err != nil {
+		if err := c.SaveAnchor(disk, "group"); err != nil {
 			t.Fatal(err)
 		}
 		c = start()

@@ -29,7 +29,7 @@ import (
 //     (removal.go). Each request passes these checks after raft has built it, and before it is
 //     written.
 //   - raft gets a yes only when the leader has synced the entries too (disklog.Log). Each request
-//     has its own mark. One goroutine gives raft the answers, in order.
+//     has its own sequence number. One goroutine gives raft the answers, in order.
 //   - The term in each answer is checked before raft sees it.
 //   - A follower whose last answer was not needed rests (rest.go). Here the sender pauses after a
 //     request, and raft's next one has all entries since.
@@ -77,7 +77,7 @@ type flight struct {
 	req   *raft.AppendEntriesRequest
 	resp  *raft.AppendEntriesResponse
 	start time.Time
-	mark  uint64 // covers the entries in req
+	seq   uint64 // covers the entries in req
 	took  disklog.Stopwatch
 }
 
@@ -123,7 +123,7 @@ func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.Appe
 	if err := t.prepare(p.id, req); err != nil {
 		return nil, err
 	}
-	f := &flight{req: req, resp: resp, start: time.Now(), mark: t.log.Mark(), took: t.log.Stopwatch()}
+	f := &flight{req: req, resp: resp, start: time.Now(), seq: t.log.WriteSeq(), took: t.log.Stopwatch()}
 	if err := codec.WriteRequest(p.wire.out, req); err != nil {
 		return nil, err
 	}
@@ -203,7 +203,7 @@ func (p *pipeline) receive(f *flight) error {
 	}
 	p.resting.Store(&resting)
 	f.took.Note(trace.Replicate, p.id, f.req.Entries)
-	return t.log.Await(f.mark)
+	return t.log.Await(f.seq)
 }
 
 // refuse makes all sends fail, and then tells raft that a request was not accepted. A newer term in

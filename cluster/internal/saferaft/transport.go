@@ -153,7 +153,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 	if IsHeartbeat(req) {
 		send = t.sendHeartbeat
 	}
-	mark := t.log.Mark() // covers the entries in req
+	seq := t.log.WriteSeq() // covers the entries in req
 	took := t.log.Stopwatch()
 	if err := send(id, target, req, resp); err != nil {
 		return err
@@ -169,7 +169,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 	if resting != nil {
 		t.rest(resting)
 	}
-	return t.log.Await(mark) // raft may commit the entries when this returns, so they must be on this node's disk too
+	return t.log.Await(seq) // raft may commit the entries when this returns, so they must be on this node's disk too
 }
 
 // InstallSnapshot sends a snapshot, compressed where that is faster (package codec). Two kinds of

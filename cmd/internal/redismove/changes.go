@@ -77,9 +77,9 @@ func (c *changes) begin(ctx context.Context, prefix string) error {
 		return err
 	}
 	if parseState(fmt.Sprintf("%s", info)).isRaftcask() {
-		c.channel = markName + ":" + rand.Text()
+		c.channel = markerName + ":" + rand.Text()
 		if _, err := c.conn.Do(ctx, "SUBSCRIBE", c.channel); err != nil {
-			return fmt.Errorf("the user needs the channels %s:*: %w", markName, err)
+			return fmt.Errorf("the user needs the channels %s:*: %w", markerName, err)
 		}
 	}
 	args := []string{"TRACKING", "ON", "BCAST"}
@@ -118,7 +118,7 @@ func (c *changes) add(names []any, prefix string) (fits bool) {
 	defer c.mu.Unlock()
 	for _, item := range names {
 		stored, _ := item.([]byte)
-		if name := strings.TrimPrefix(string(stored), prefix); !c.mu.names[name] && name != markName && !c.excluded.Match(name) {
+		if name := strings.TrimPrefix(string(stored), prefix); !c.mu.names[name] && name != markerName && !c.excluded.Match(name) {
 			c.mu.names[name], c.mu.bytes = true, c.mu.bytes+len(name)+nameOverhead
 		}
 	}

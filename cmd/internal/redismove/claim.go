@@ -1,7 +1,7 @@
 package redismove
 
 // This file keeps a move from harming other data. A move deletes what the source lacks, so it takes
-// only a target that is empty, or that has the mark of an unfinished move from the same source.
+// only a target that is empty, or that has the marker of an unfinished move from the same source.
 
 import (
 	"cmp"
@@ -15,16 +15,17 @@ import (
 )
 
 const (
-	// markName is the key by which a target shows that it holds an unfinished move, and whose.
-	markName = "raftcask:move"
-	// markLife is how long the mark outlasts a command that was killed.
-	markLife = 24 * time.Hour
+	// markerName is the key by which a target shows that it holds an unfinished move, and whose.
+	markerName = "raftcask:move"
+	// markerLife is how long the marker outlasts a command that was killed.
+	markerLife = 24 * time.Hour
 )
 
-// markShared ends the mark of a move with --exclude: the target may have keys that are not its own.
-const markShared = " shared"
+// markerShared ends the marker of a move with --exclude: the target may have keys that are not its
+// own.
+const markerShared = " shared"
 
-// origin names the source in the mark, if the user has given its address.
+// origin names the source in the marker, if the user has given its address.
 func (s *session) origin(addr string) string {
 	name := cmp.Or(s.source.nodes[0].first["raft_cluster_id"], addr)
 	if s.source.named {
@@ -33,11 +34,11 @@ func (s *session) origin(addr string) string {
 	return name + " "
 }
 
-// hasLeft reports whether a move from this source has left a mark. After a failover, the user may
+// hasLeft reports whether a move from this source has left a marker. After a failover, the user may
 // name another server of the same Sentinels.
-func (s *session) hasLeft(mark string) bool {
+func (s *session) hasLeft(marker string) bool {
 	addrs := append([]string{s.seeds[0]}, s.redis.members...)
-	return slices.ContainsFunc(addrs, func(addr string) bool { return strings.HasPrefix(mark, s.origin(addr)) })
+	return slices.ContainsFunc(addrs, func(addr string) bool { return strings.HasPrefix(marker, s.origin(addr)) })
 }
 
 // claim marks the target, unless it has data that no move from this source has left there. It
@@ -49,7 +50,7 @@ func (s *session) claim(ctx context.Context) (empty bool, err error) {
 	if err := s.checkTarget(ctx); err != nil {
 		return false, err
 	}
-	name := s.target.Prefix + markName
+	name := s.target.Prefix + markerName
 	old, err := s.home.to.one(ctx, "GET", name)
 	if err != nil {
 		return false, err
@@ -64,22 +65,22 @@ func (s *session) claim(ctx context.Context) (empty bool, err error) {
 	if err := s.checkLoss(ctx); err != nil {
 		return false, err
 	}
-	mark := s.origin(s.seeds[0]) + rand.Text()
+	marker := s.origin(s.seeds[0]) + rand.Text()
 	if s.target.Exclude.Any() {
-		mark += markShared
+		marker += markerShared
 	}
-	if err := s.home.applyAll(ctx, command{"SET", name, mark, "PX", markLife.Milliseconds()}); err != nil {
+	if err := s.home.applyAll(ctx, command{"SET", name, marker, "PX", markerLife.Milliseconds()}); err != nil {
 		return false, err
 	}
 	p, err := s.pairAt(s.source.owner(name), s.source.options.DB)
 	if err != nil {
 		return false, err
 	}
-	if seen, _ := p.from.one(ctx, "GET", name); seen == mark { // after a failure, the next read fails too
+	if seen, _ := p.from.one(ctx, "GET", name); seen == marker { // after a failure, the next read fails too
 		return false, cmp.Or(s.release(ctx), errors.New("the source and the target are the same"))
 	}
-	s.mark = mark
-	return other == "", s.checkExcluded(ctx, s.hasLeft(text(old)) && !strings.HasSuffix(text(old), markShared))
+	s.marker = marker
+	return other == "", s.checkExcluded(ctx, s.hasLeft(text(old)) && !strings.HasSuffix(text(old), markerShared))
 }
 
 // checkExcluded looks for keys of the target that --exclude matches. If they are copies that an
@@ -108,7 +109,7 @@ func (s *session) checkExcluded(ctx context.Context, areCopies bool) error {
 // checkUnmarked refuses a source that is the target of a move: it may lack any key. That includes
 // the target of this move, if the address of the source has come to lead there.
 func (s *session) checkUnmarked(ctx context.Context) error {
-	for _, name := range []string{markName, s.target.Prefix + markName} {
+	for _, name := range []string{markerName, s.target.Prefix + markerName} {
 		p, err := s.pairAt(s.source.owner(name), s.source.options.DB)
 		if err != nil {
 			return err
@@ -117,7 +118,7 @@ func (s *session) checkUnmarked(ctx context.Context) error {
 		case unlessProblem(err) != nil:
 			return err
 		case seen == nil:
-		case seen == s.mark:
+		case seen == s.marker:
 			return fatalf("%s now leads to the target, so the last changes of the source may be missing; run the command again with the source's own address", s.seeds[0])
 		default:
 			return fatalf("the source is the target of a move that has not ended, so it may lack keys; finish that move, or delete the key %s there", name)
@@ -203,20 +204,20 @@ func (s *session) findData(ctx context.Context) (found string, _ error) {
 // whole reports whether all of the target belongs to the move.
 func (s *session) whole() bool { return !s.source.named && s.target.Prefix == "" }
 
-// renewMark ends the move if another one has taken the target, which may be in use by now.
-func (s *session) renewMark(ctx context.Context) error {
-	answers, err := s.home.apart(ctx, command{"GETEX", s.target.Prefix + markName, "PX", markLife.Milliseconds()})
+// renewMarker ends the move if another one has taken the target, which may be in use by now.
+func (s *session) renewMarker(ctx context.Context) error {
+	answers, err := s.home.apart(ctx, command{"GETEX", s.target.Prefix + markerName, "PX", markerLife.Milliseconds()})
 	switch {
 	case err != nil:
 		return err
-	case answers[0].Err == nil && answers[0].Value != s.mark:
-		return fatalf("the target has lost the key %s of this move: it was emptied, or another move has taken it", s.target.Prefix+markName)
+	case answers[0].Err == nil && answers[0].Value != s.marker:
+		return fatalf("the target has lost the key %s of this move: it was emptied, or another move has taken it", s.target.Prefix+markerName)
 	}
 	return answers[0].Err
 }
 
-// release deletes the mark. From then on, a move refuses the target unless it is told to replace
+// release deletes the marker. From then on, a move refuses the target unless it is told to replace
 // it.
 func (s *session) release(ctx context.Context) error {
-	return s.home.applyAll(ctx, command{"DEL", s.target.Prefix + markName})
+	return s.home.applyAll(ctx, command{"DEL", s.target.Prefix + markerName})
 }

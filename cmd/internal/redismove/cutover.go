@@ -115,7 +115,7 @@ func (s *session) awaitReplicas(ctx context.Context) error {
 	}
 	replicas := int64(len(s.redis.last.followers()))
 	// WAIT covers all that precedes the last write of its own connection.
-	write := command{"PEXPIRE", markName, markLife.Milliseconds()}
+	write := command{"PEXPIRE", markerName, markerLife.Milliseconds()}
 	answers, err := s.home.to(ctx, write, command{"WAIT", replicas, verdictTimeout.Milliseconds()})
 	switch {
 	case err != nil:

@@ -87,10 +87,10 @@ type move struct {
 	// skip is the number of addresses to pass over. A node that is cut off accepts connections.
 	skip int
 
-	mark string // the value of markName, once the target is claimed
-	runs string // the run ids of the source's servers, when they were last asked
-	keys int64  // the number of their keys at that time
-	last state  // and the state of the last of them
+	marker string // the value of markerName, once the target is claimed
+	runs   string // the run ids of the source's servers, when they were last asked
+	keys   int64  // the number of their keys at that time
+	last   state  // and the state of the last of them
 
 	excluded int64 // of those keys, about
 	wasReady bool
@@ -138,7 +138,7 @@ func (m *move) sessions(ctx context.Context) (problems int64, err error) {
 		if err == nil {
 			return s.problems.Load(), nil
 		}
-		if _, fatal := errors.AsType[fatalError](err); fatal || m.mark == "" || ctx.Err() != nil {
+		if _, fatal := errors.AsType[fatalError](err); fatal || m.marker == "" || ctx.Err() != nil {
 			return 0, err
 		}
 		if !m.Follow || s.cutting { // a stopped application must not wait for a comparison of all keys
@@ -185,7 +185,7 @@ func (m *move) findTarget(ctx context.Context) (*source, error) {
 		return nil, err
 	}
 	if s.options.Addr != m.server.options.Addr {
-		if m.mark == "" && m.redis.sentinels == nil {
+		if m.marker == "" && m.redis.sentinels == nil {
 			return nil, errors.New("the target is a replica; name its master")
 		}
 		m.shown.Say("%s is not the master: following its master %s", m.server.options.Addr, s.options.Addr)

@@ -34,7 +34,7 @@ type session struct {
 	*move
 	source   *source
 	job      *job
-	home     *pair // its target has the mark and the libraries
+	home     *pair // its target has the marker and the libraries
 	pairs    map[route]*pair
 	closers  closers
 	master   *source    // of the Redis installation, which is the target of an export
@@ -183,10 +183,10 @@ func (s *session) open(ctx context.Context) (empty bool, err error) {
 	if err := s.checkSource(ctx); err != nil {
 		return false, err
 	}
-	if s.mark == "" {
+	if s.marker == "" {
 		return s.claim(ctx)
 	}
-	return false, s.renewMark(ctx)
+	return false, s.renewMarker(ctx)
 }
 
 // listenToTarget tracks the target. An export that does not follow can do without, as it must on
@@ -269,7 +269,7 @@ func scanPages(ctx context.Context, side server, db int, prefix string, visit fu
 		var page []place
 		for _, name := range names {
 			name = strings.TrimPrefix(name, prefix)
-			if name != markName {
+			if name != markerName {
 				page = append(page, place{db, name})
 			}
 		}

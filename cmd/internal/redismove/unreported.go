@@ -49,7 +49,7 @@ func (s *session) check(ctx context.Context) error {
 	if err := s.recheckTarget(ctx); err != nil {
 		return err
 	}
-	return s.renewMark(ctx)
+	return s.renewMarker(ctx)
 }
 
 // readUsage looks at the commands that the source has run, and names those that the target lacks.

@@ -64,8 +64,8 @@ type Log interface {
 	Entry(index uint64) (*Entry, error)
 }
 
-// Marks knows how far a node is behind its cluster.
-type Marks interface {
+// Staleness knows how far a node is behind its cluster.
+type Staleness interface {
 	// Freshen returns nil when the node shows every write that was acknowledged before the call.
 	Freshen(ctx context.Context) error
 	// Age returns the highest possible age of the node's data.
@@ -78,11 +78,11 @@ type Feed struct {
 	// set before Run.
 	Slack func() time.Duration
 
-	log    Log
-	marks  Marks
-	cache  cache
-	growth atomic.Pointer[chan struct{}] // closed by the next Notify; nil if nobody waits for that
-	closed chan struct{}
+	log       Log
+	staleness Staleness
+	cache     cache
+	growth    atomic.Pointer[chan struct{}] // closed by the next Notify; nil if nobody waits for that
+	closed    chan struct{}
 
 	toMatch, toFreshen wait.Signal // the first waiter has come
 	waiters            waiters
@@ -92,8 +92,8 @@ type Feed struct {
 }
 
 // New returns a feed. Waiters are served only while Run runs.
-func New(log Log, marks Marks) *Feed {
-	f := &Feed{log: log, marks: marks, closed: make(chan struct{}), toMatch: wait.NewSignal(), toFreshen: wait.NewSignal()}
+func New(log Log, staleness Staleness) *Feed {
+	f := &Feed{log: log, staleness: staleness, closed: make(chan struct{}), toMatch: wait.NewSignal(), toFreshen: wait.NewSignal()}
 	f.Slack = func() time.Duration { return 0 }
 	f.waiters.init()
 	return f

@@ -24,7 +24,7 @@ const (
 func (f *Feed) Freshen(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, MaxAge+f.Slack())
 	defer cancel()
-	for f.marks.Freshen(limited) != nil {
+	for f.staleness.Freshen(limited) != nil {
 		if !wait.For(limited, retryPause) {
 			if err := ctx.Err(); err != nil {
 				return err
@@ -48,10 +48,10 @@ func (f *Feed) Current(ctx context.Context) error {
 }
 
 // Age returns the highest possible age of this node's data. While anybody waits, it stays low.
-func (f *Feed) Age() (age time.Duration, known bool) { return f.marks.Age() }
+func (f *Feed) Age() (age time.Duration, known bool) { return f.staleness.Age() }
 
 func (f *Feed) young() bool {
-	age, known := f.marks.Age()
+	age, known := f.staleness.Age()
 	return known && age < MaxAge+f.Slack()
 }
 
@@ -73,7 +73,7 @@ func (f *Feed) keepFresh(ctx context.Context) {
 		}
 		for began := time.Now(); f.InUse(); {
 			limited, cancel := context.WithTimeout(ctx, freshEvery+f.Slack())
-			err, pause := f.marks.Freshen(limited), freshEvery
+			err, pause := f.staleness.Freshen(limited), freshEvery
 			cancel()
 			f.unanswered.Store(err != nil)
 			if err != nil && ctx.Err() == nil {

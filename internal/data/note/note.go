@@ -18,9 +18,9 @@ import (
 	"errors"
 )
 
-// mark begins an extension with notes. An extension that begins with 1 has a digest, and one that
+// magic begins an extension with notes. An extension that begins with 1 has a digest, and one that
 // begins with a letter or a digit names the cluster or a term.
-const mark = 2
+const magic = 2
 
 // Kind says what a note is. The numbers are on disk.
 type Kind uint8
@@ -58,7 +58,7 @@ func (n *Note) Where() (db uint64, on Setting) { return n.Number >> 2, Setting(n
 // Append adds a note to an extension, which may be empty.
 func Append(ext []byte, n Note) []byte {
 	if len(ext) == 0 {
-		ext = append(ext, mark)
+		ext = append(ext, magic)
 	}
 	ext = binary.AppendUvarint(append(ext, byte(n.Kind)), n.Number)
 	ext = append(binary.AppendUvarint(ext, uint64(len(n.Name))), n.Name...)
@@ -66,14 +66,14 @@ func Append(ext []byte, n Note) []byte {
 }
 
 // IsSweep reports whether an extension begins with a note of the kind Sweep.
-func IsSweep(ext []byte) bool { return len(ext) > 1 && ext[0] == mark && Kind(ext[1]) == Sweep }
+func IsSweep(ext []byte) bool { return len(ext) > 1 && ext[0] == magic && Kind(ext[1]) == Sweep }
 
 var errMalformed = errors.New("note: the notes of an entry are malformed")
 
 // Parse returns the notes in an extension; an extension of another kind has none. The notes refer
 // to the bytes of ext. The caller must ignore kinds that it does not know.
 func Parse(ext []byte) (notes []Note, err error) {
-	if len(ext) == 0 || ext[0] != mark {
+	if len(ext) == 0 || ext[0] != magic {
 		return nil, nil
 	}
 	for rest := ext[1:]; len(rest) > 0; {

@@ -140,24 +140,24 @@ func Explain(err error, reason string) string {
 	return caused.cause.Text(reason)
 }
 
-// Mark is the cause inside a reply, which embeds it. It has no exported members, so it adds nothing
+// Tag is the cause inside a reply, which embeds it. It has no exported members, so it adds nothing
 // to a released type.
-type Mark struct{ cause Cause }
+type Tag struct{ cause Cause }
 
-func (m Mark) marked() Cause { return m.cause }
+func (m Tag) tagged() Cause { return m.cause }
 
 // Of returns the cause of a reply.
-func Of(reply interface{ marked() Cause }) Cause { return reply.marked() }
+func Of(reply interface{ tagged() Cause }) Cause { return reply.tagged() }
 
-// Decode returns the Mark for the text of an error reply.
-func Decode(text string) Mark {
+// Decode returns the Tag for the text of an error reply.
+func Decode(text string) Tag {
 	code, message, _ := strings.Cut(text, " ")
 	for cause := range table {
 		if r := &table[cause]; slices.Contains(r.codes, code) && r.describes(message) {
-			return Mark{Cause(cause)}
+			return Tag{Cause(cause)}
 		}
 	}
-	return Mark{}
+	return Tag{}
 }
 
 func (r *row) describes(message string) bool {

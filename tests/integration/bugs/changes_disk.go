@@ -49,12 +49,12 @@ var diskChanges = []change{
 	}},
 	// A leader counts the answers of followers to an entry that is not on its own disk yet.
 	{"answers-overtake-the-leaders-disk", "cluster TestPowerCutBetweenWriteAndSync", `the leader can still lose it`, edits{
-		{"cluster/internal/saferaft/transport.go", `return t.log.Await(mark)`, `_ = mark
+		{"cluster/internal/saferaft/transport.go", `return t.log.Await(seq)`, `_ = seq
 	return nil`},
 	}},
 	// A deposed leader tells the next leader that it has entries that are not on its disk yet.
 	{"deposed-leader-claims-too-much", "cluster TestDeposedLeaderClaimsOnlyWhatItHasSynced", `can still lose`, edits{
-		{"cluster/internal/saferaft/disklog/log.go", `return l.Await(l.Mark())`, `return nil`},
+		{"cluster/internal/saferaft/disklog/log.go", `return l.Await(l.WriteSeq())`, `return nil`},
 	}},
 	// The only voter of a cluster acknowledges writes that are not on its disk yet.
 	{"only-voter-syncs-late", "cluster TestOnlyVoterSyncsFirst", `the only voter can still lose it`, edits{

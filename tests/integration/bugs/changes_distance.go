@@ -22,7 +22,7 @@ var distanceChanges = []change{
 	}},
 	// The leader counts a far follower for an entry that it has not synced itself.
 	{"far-answer-before-the-sync", "cluster/internal/saferaft TestPipelineCountsNoFollowerBeforeTheLeadersSync", `can still lose`, edits{
-		{pipeline, `return t.log.Await(f.mark)`, `return nil`},
+		{pipeline, `return t.log.Await(f.seq)`, `return nil`},
 	}},
 	// One refusal ends replication to a follower for the rest of the term (hashicorp/raft#612).
 	{"far-refusal-ends-replication", "cluster/internal/saferaft TestAnythingButAYesEndsThePipeline", `does not return to single requests`, edits{

@@ -33,8 +33,8 @@ const allNodes = ^nodes(0)
 
 func (m *machine) only() nodes { return 1 << m.index }
 
-// marks count the faults of a machine.
-type marks struct {
+// faultCounts count the faults of a machine.
+type faultCounts struct {
 	faults   atomic.Int32
 	silent   atomic.Int32 // of these, the ones that leave clients without an answer or an error
 	failures atomic.Int32 // and the ones that are not mild
@@ -120,11 +120,11 @@ func (w *world) sample() {
 		if m.witness.serves(w.plan.writeLimit()) {
 			s.serving |= m.only()
 		}
-		if p := m.process.Load(); m.marks.faults.Load() > 0 || p != nil && p.hurt() {
+		if p := m.process.Load(); m.faultCounts.faults.Load() > 0 || p != nil && p.hurt() {
 			s.faulty |= m.only()
 		}
 		m.noteFailure(&s)
-		if m.marks.silent.Load() > 0 {
+		if m.faultCounts.silent.Load() > 0 {
 			s.silent |= m.only()
 		}
 	}

@@ -169,10 +169,10 @@ func (w *workers) failed(node int, from, to time.Time) bool {
 
 // noteFailure adds the machine to a sample.
 func (m *machine) noteFailure(s *sample) {
-	if m.marks.failures.Load() > 0 || m.marks.dropped.since(s.at.Add(-tickTime)) || !m.isSound() {
+	if m.faultCounts.failures.Load() > 0 || m.faultCounts.dropped.since(s.at.Add(-tickTime)) || !m.isSound() {
 		s.failing |= m.only()
 	}
-	if p := m.process.Load(); p != nil && p.ctx.Err() != nil || m.marks.stopped.since(s.at.Add(-tickTime)) || m.leaving.Load() {
+	if p := m.process.Load(); p != nil && p.ctx.Err() != nil || m.faultCounts.stopped.since(s.at.Add(-tickTime)) || m.leaving.Load() {
 		s.stopping |= m.only()
 	}
 }

@@ -215,11 +215,11 @@ func (w *world) active() []*activeFault {
 // mark tells the checkers that the machine has a fault.
 func (m *machine) mark(f fault) (unmark func()) {
 	add := func(n int32) {
-		if m.marks.faults.Add(n); f.silent {
-			m.marks.silent.Add(n)
+		if m.faultCounts.faults.Add(n); f.silent {
+			m.faultCounts.silent.Add(n)
 		}
 		if !f.mild {
-			m.marks.failures.Add(n)
+			m.faultCounts.failures.Add(n)
 		}
 		if f.sick {
 			m.drive.sick.Add(n)
@@ -232,8 +232,8 @@ func (m *machine) mark(f fault) (unmark func()) {
 
 // markFailure tells only the checker of repeated jobs that the machine has a fault.
 func (m *machine) markFailure() (unmark func()) {
-	m.marks.failures.Add(1)
-	return func() { m.marks.failures.Add(-1) }
+	m.faultCounts.failures.Add(1)
+	return func() { m.faultCounts.failures.Add(-1) }
 }
 
 // all returns a function that calls all of these.

@@ -41,7 +41,7 @@ func (w *world) leaveFaults(rng *rand.Rand) bool {
 	}
 	lasting := slices.DeleteFunc(slices.Clone(w.plan.faults), func(f fault) bool { return f.spreads })
 	for _, m := range w.machines {
-		if len(lasting) > 0 && healthy&m.only() == 0 && m.marks.faults.Load() == 0 {
+		if len(lasting) > 0 && healthy&m.only() == 0 && m.faultCounts.faults.Load() == 0 {
 			time.Sleep(6 * time.Second)
 			w.inject(oneOf(rng, lasting...), m, 0)
 		}
@@ -54,7 +54,7 @@ func (w *world) leaveFaults(rng *rand.Rand) bool {
 		time.Sleep(serveTime)
 		for _, m := range w.machines {
 			// A node that alone cannot reach the leader deposes nobody. Its clients must move on.
-			if healthy&m.only() != 0 && w.checks(majorityServes, m.marks.faults.Load() > 0 || !w.isMajority(healthy)) && m.witness.acked.Load() == before[m.index] {
+			if healthy&m.only() != 0 && w.checks(majorityServes, m.faultCounts.faults.Load() > 0 || !w.isMajority(healthy)) && m.witness.acked.Load() == before[m.index] {
 				w.violate(majorityServes, "", "%s has acknowledged no write for %v, although %s are healthy", m.name, serveTime, w.names(healthy))
 			}
 		}

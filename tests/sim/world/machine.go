@@ -48,10 +48,10 @@ type machine struct {
 	leaving atomic.Bool            // the node is no member, or will soon be none
 	ballot  atomic.Pointer[ballot] // the last one that was synced
 	// lastWords is told what the node sends, until it returns true.
-	lastWords atomic.Pointer[func(data []byte) bool]
-	drive     drive
-	marks     marks
-	witness   witness
+	lastWords   atomic.Pointer[func(data []byte) bool]
+	drive       drive
+	faultCounts faultCounts
+	witness     witness
 
 	scrubbing scrubbing
 
@@ -251,9 +251,9 @@ func (p *process) end(power bool) {
 		return
 	}
 	if p.stopped.Load() {
-		p.marks.stopped.note()
+		p.faultCounts.stopped.note()
 	} else {
-		p.marks.dropped.note()
+		p.faultCounts.dropped.note()
 	}
 	p.owner.Set(goruntime.Dead)
 	p.stop() // without the changed runtime, the node stops by itself, where nobody sees it

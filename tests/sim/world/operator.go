@@ -68,7 +68,7 @@ var commands = []command{
 	}},
 	{name: "disconnect clients", do: func(w *world) bool {
 		m := w.anyMachine()
-		defer m.marks.dropped.note()
+		defer m.faultCounts.dropped.note()
 		return w.send(m, "CLIENT", "KILL", "TYPE", []string{"normal", "pubsub"}[rand.IntN(2)])
 	}},
 	{name: "flush scripts", do: func(w *world) bool { return w.send(w.anyMachine(), "SCRIPT", "FLUSH") }},

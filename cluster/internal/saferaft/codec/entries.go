@@ -23,8 +23,8 @@ import (
 //
 // An entry's AppendedAt is left out, because the log does not store it.
 const (
-	// Mark is none of the types with which raft's transport begins a request.
-	Mark = 0xEE
+	// Magic is none of the types with which raft's transport begins a request.
+	Magic = 0xEE
 
 	flagSuccess        = 1 << 0
 	flagNoRetryBackoff = 1 << 1
@@ -39,7 +39,7 @@ var errMalformed = errors.New("malformed AppendEntries")
 
 // WriteRequest sends a request.
 func WriteRequest(w *bufio.Writer, req *raft.AppendEntriesRequest) error {
-	_ = w.WriteByte(Mark) // Flush returns the first error
+	_ = w.WriteByte(Magic) // Flush returns the first error
 	writeNumbers(w, uint64(req.ProtocolVersion), req.Term, req.PrevLogEntry, req.PrevLogTerm, req.LeaderCommitIndex, uint64(len(req.Entries)))
 	writeFields(w, req.ID, req.Addr, req.Leader) //nolint:staticcheck // raft still sets Leader
 	for _, e := range req.Entries {
@@ -51,12 +51,12 @@ func WriteRequest(w *bufio.Writer, req *raft.AppendEntriesRequest) error {
 
 // ReadRequest reads a request. It returns io.EOF only if the connection ends before the first byte.
 func ReadRequest(in *bufio.Reader, maxEntryBytes uint64) (*raft.AppendEntriesRequest, error) {
-	mark, err := in.ReadByte()
+	magic, err := in.ReadByte()
 	if err != nil {
 		return nil, err
 	}
-	if mark != Mark {
-		return nil, fmt.Errorf("%w: it begins with %#x", errMalformed, mark)
+	if magic != Magic {
+		return nil, fmt.Errorf("%w: it begins with %#x", errMalformed, magic)
 	}
 	r, req := fieldReader{in: in}, new(raft.AppendEntriesRequest)
 	req.ProtocolVersion = raft.ProtocolVersion(r.upTo(math.MaxUint8))

@@ -78,7 +78,7 @@ func TestBrokenRequestIsRefused(t *testing.T) {
 		}
 	}
 	for what, text := range map[string]string{
-		"another mark":     "ef" + goldenRequest[2:],
+		"another magic":    "ef" + goldenRequest[2:],
 		"too many entries": "ee0305000000" + "8108",
 		"a long id":        "ee030500000000" + "8120",
 		"a large type":     "ee030500000001000000" + "0105" + "8002",

@@ -23,7 +23,7 @@ import (
 //
 // raft expects the request's field Size to be the number of bytes on the wire, which nobody knows
 // in advance. So Size is the largest possible number. The field Peers, which raft uses only in
-// snapshots of version 0, has compressedMark and the original size. Receivers also accept an
+// snapshots of version 0, has compressedMagic and the original size. Receivers also accept an
 // uncompressed stream.
 const (
 	blockBytes      = 1 << 20
@@ -39,7 +39,7 @@ const (
 	// compress. So values that are already compressed cost one try in 65 blocks.
 	maxSkipped = 64
 
-	compressedMark = "raftcask-zstd\x00"
+	compressedMagic = "raftcask-zstd\x00"
 )
 
 // Compressor sends a snapshot. It compresses a block if that takes less time than it saves on the
@@ -195,7 +195,7 @@ func (u *decompressor) fill() error {
 // Compress returns the request for sending a snapshot compressed.
 func Compress(req *raft.InstallSnapshotRequest) *raft.InstallSnapshotRequest {
 	compressed := *req
-	compressed.Peers = binary.LittleEndian.AppendUint64([]byte(compressedMark), uint64(req.Size))
+	compressed.Peers = binary.LittleEndian.AppendUint64([]byte(compressedMagic), uint64(req.Size))
 	compressed.Size = compressedBound(req.Size)
 	return &compressed
 }
@@ -206,11 +206,11 @@ func Decompress(rpc *raft.RPC) {
 	if !ok {
 		return
 	}
-	mark, ok := bytes.CutPrefix(req.Peers, []byte(compressedMark))
-	if !ok || len(mark) != 8 {
+	encodedSize, ok := bytes.CutPrefix(req.Peers, []byte(compressedMagic))
+	if !ok || len(encodedSize) != 8 {
 		return
 	}
-	size := int64(binary.LittleEndian.Uint64(mark))
+	size := int64(binary.LittleEndian.Uint64(encodedSize))
 	if size < 0 || req.Size != compressedBound(size) {
 		return
 	}

@@ -188,23 +188,23 @@ func (l *Log) run() {
 	l.running = false
 }
 
-// Mark returns a number that stands for everything written so far. Pass it to Await.
-func (l *Log) Mark() uint64 {
+// WriteSeq returns a number that stands for everything written so far. Pass it to Await.
+func (l *Log) WriteSeq() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.written
 }
 
-// Await waits until everything that was written before a call of Mark is durable. The argument is
-// the result of that call.
-func (l *Log) Await(mark uint64) error {
+// Await waits until everything that was written before a call of WriteSeq is durable. The argument
+// is the result of that call.
+func (l *Log) Await(seq uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for l.failed == nil && l.synced < mark {
+	for l.failed == nil && l.synced < seq {
 		l.ended.Wait()
 	}
 	return l.failed
 }
 
 // Flush waits until everything that was written before the call is durable.
-func (l *Log) Flush() error { return l.Await(l.Mark()) }
+func (l *Log) Flush() error { return l.Await(l.WriteSeq()) }

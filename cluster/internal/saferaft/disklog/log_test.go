@@ -29,8 +29,8 @@ func TestWriteDuringASyncNeedsTheNextOne(t *testing.T) {
 	write(1)
 	<-began
 	write(2)
-	durable, mark := make(chan error, 1), o.Mark()
-	go func() { durable <- o.Await(mark) }()
+	durable, seq := make(chan error, 1), o.WriteSeq()
+	go func() { durable <- o.Await(seq) }()
 	end <- struct{}{}
 	select {
 	case <-durable:
