@@ -77,7 +77,7 @@ func (q *quarantine) takesPart() error {
 	return nil
 }
 
-// noteRollback quarantines this node, unless it was pardoned for the given term. The membership
+// noteRollback quarantines this node, unless it was readmitted for the given term. The membership
 // loop stops raft. Until then the transport refuses all requests and counts no votes.
 //
 // The witnesses are saved with the verdict, because the directory may not know them as members.
@@ -88,7 +88,7 @@ func (q *quarantine) noteRollback(term uint64, evidence string, witnesses []stri
 		}
 		return
 	}
-	if pardon := q.identity.Get().Pardon; pardon != nil && term < pardon.Term {
+	if readmission := q.identity.Get().Pardon; readmission != nil && term < readmission.Term {
 		return
 	}
 	first := q.cause.CompareAndSwap(nil, &quarantineCause{datadir.SetBack, evidence, time.Now(), witnesses})
@@ -115,11 +115,11 @@ func (q *quarantine) noteLastCopy(evidence string) {
 
 // saveReadmission moves this node to the term of a readmission, and saves the readmission. raft
 // must not run meanwhile. The quarantine lasts until lift.
-func (q *quarantine) saveReadmission(pardon *datadir.Pardon) error {
-	if err := q.stable.SetTerm(max(pardon.Term, q.stable.Term())); err != nil {
+func (q *quarantine) saveReadmission(readmission *datadir.Pardon) error {
+	if err := q.stable.SetTerm(max(readmission.Term, q.stable.Term())); err != nil {
 		return err
 	}
-	return q.identity.Update(func(id *datadir.Identity) error { id.SetBack, id.Pardon = "", pardon; return nil })
+	return q.identity.Update(func(id *datadir.Identity) error { id.SetBack, id.Pardon = "", readmission; return nil })
 }
 
 // lift ends the quarantine.
@@ -130,21 +130,21 @@ func (q *quarantine) mayElect(last datadir.Mark) bool {
 	if q.takesPart() != nil {
 		return false
 	}
-	pardon := q.identity.Get().Pardon
-	return pardon == nil || last.Compare(pardon.Floor) >= 0
+	readmission := q.identity.Get().Pardon
+	return readmission == nil || last.Compare(readmission.Floor) >= 0
 }
 
 // onProbation reports whether this node has a readmission, and no leader has brought it up to date
 // since. The argument is the node's last applied entry.
 func (q *quarantine) onProbation(applied datadir.Mark) bool {
-	pardon := q.identity.Get().Pardon
-	return pardon != nil && applied.Term < pardon.Term
+	readmission := q.identity.Get().Pardon
+	return readmission != nil && applied.Term < readmission.Term
 }
 
 // resume lets this node vote again.
-func (n *Node) resume(pardon datadir.Pardon) {
+func (n *Node) resume(readmission datadir.Pardon) {
 	g := n.group
-	err := g.supervisor.resume(func() error { return g.quarantine.saveReadmission(&pardon) })
+	err := g.supervisor.resume(func() error { return g.quarantine.saveReadmission(&readmission) })
 	if err != nil {
 		n.noteStep(triage.Step{Reason: "its own disk: " + err.Error()})
 		return
@@ -152,7 +152,7 @@ func (n *Node) resume(pardon datadir.Pardon) {
 	g.quarantine.lift()
 	n.step.Store(nil)
 	n.log.Warn("too few voters have a sound data directory, but all members answer: the cluster goes on with the log that contains all others; "+
-		"writes that only the lost states of the directories had are gone", "log_ends_with", pardon.Floor.String())
+		"writes that only the lost states of the directories had are gone", "log_ends_with", readmission.Floor.String())
 }
 
 // reviewReadmission asks again while no leader was elected since the readmission. The node with the
@@ -167,8 +167,8 @@ func (n *Node) reviewReadmission(ctx context.Context) {
 		return
 	}
 	n.step.Store(nil)
-	if d.pardon.Floor.Compare(old.Floor) < 0 {
-		lower := &datadir.Pardon{Floor: d.pardon.Floor, Term: old.Term}
+	if d.readmission.Floor.Compare(old.Floor) < 0 {
+		lower := &datadir.Pardon{Floor: d.readmission.Floor, Term: old.Term}
 		_ = n.identity.Update(func(id *datadir.Identity) error { id.Pardon = lower; return nil }) // the next round tries again
 	}
 }

@@ -24,8 +24,8 @@ type logReport struct {
 	Term   uint64   `json:"term"`
 	Voters []string `json:"voters"`
 	// Earlier has the voters of the last committed configuration, if there is a later one.
-	Earlier  []string `json:"earlier,omitempty"`
-	Pardoned bool     `json:"pardoned,omitempty"` // see quarantine.onProbation
+	Earlier    []string `json:"earlier,omitempty"`
+	Readmitted bool     `json:"pardoned,omitempty"` // see quarantine.onProbation
 
 	// Release 0.5 sends none of these.
 	Members   []string  `json:"members,omitempty"`   // of the latest configuration
@@ -38,14 +38,14 @@ type logReport struct {
 // reportLog returns nil if the log cannot be read.
 func (g *Group) reportLog() *logReport {
 	applied, servers := g.lastApplied(), g.servers()
-	r := &logReport{End: applied, Term: g.stable.Term(), Pardoned: g.quarantine.onProbation(applied), Applied: applied.Index, Point: g.logs.Point(applied.Index), Manual: g.cfg.OnHeal == nil}
+	r := &logReport{End: applied, Term: g.stable.Term(), Readmitted: g.quarantine.onProbation(applied), Applied: applied.Index, Point: g.logs.Point(applied.Index), Manual: g.cfg.OnHeal == nil}
 	r.Voters, _ = votersOf(servers, "")
 	for _, server := range servers {
 		r.Members = append(r.Members, string(server.ID))
 	}
 	if side := g.quarantine.why(); side != nil {
 		r.Witnesses = slices.Concat(side.witnesses, g.identity.Get().Witnesses) // they may not be saved yet
-	} else if r.Pardoned {
+	} else if r.Readmitted {
 		r.Witnesses = g.identity.Get().Witnesses
 	}
 	for index := g.store.LastIndex(); index > applied.Index; index-- {
@@ -95,7 +95,7 @@ func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
 		if a.Log == nil {
 			continue
 		}
-		d.pardon.Term = max(d.pardon.Term, a.Log.Term+1)
+		d.readmission.Term = max(d.readmission.Term, a.Log.Term+1)
 		remembered = slices.Concat(remembered, a.Log.Voters, a.Log.Earlier, a.Log.Members, a.Log.Witnesses)
 		outvoted := a.Disk != nil && a.Disk.Fault == datadir.LastCopy // it will never be a candidate
 		if slices.Contains(slices.Concat(a.Log.Voters, a.Log.Earlier), id) && !outvoted && a.Log.End.Compare(best.End) > 0 {
@@ -129,10 +129,10 @@ func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
 		m.Replaced = m.Replaced || (!answered && datadir.NameOf(id) == datadir.NameOf(n.ID()))
 		m.Voter = slices.Contains(best.Voters, id)
 		if answered && a.Log != nil {
-			m.Manual, m.Votes = a.Log.Manual, !a.Log.Pardoned && (m.Fault == "" || m.Fault == datadir.Damaged)
+			m.Manual, m.Votes = a.Log.Manual, !a.Log.Readmitted && (m.Fault == "" || m.Fault == datadir.Damaged)
 			m.Writes = n.compareLogs(ctx, chosen, best, a.Log)
 			m.Alone = slices.Equal(a.Log.Voters, []string{id}) && a.Log.End != best.End
-			if a.Log.Pardoned && m.Fault != datadir.LastCopy {
+			if a.Log.Readmitted && m.Fault != datadir.LastCopy {
 				m.Fault = datadir.SetBack
 			}
 		}
@@ -141,7 +141,7 @@ func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
 			c.Node.Voter, c.Node.Alone = m.Voter, m.Alone
 		}
 	}
-	d.Step, d.pardon.Floor = triage.Decide(c), best.End
+	d.Step, d.readmission.Floor = triage.Decide(c), best.End
 	return d
 }
 
