@@ -47,10 +47,10 @@ type quarantine struct {
 
 // quarantineCause is why a node takes no part in its cluster.
 type quarantineCause struct {
-	fault     datadir.Fault // SetBack or LastCopy
-	detail    string
-	since     time.Time
-	witnesses []string // see noteRollback
+	fault        datadir.Fault // SetBack or LastCopy
+	detail       string
+	since        time.Time
+	knownMembers []string // see noteRollback
 }
 
 // load continues the quarantine that an earlier process has saved.
@@ -80,23 +80,23 @@ func (q *quarantine) takesPart() error {
 // noteRollback quarantines this node, unless it was readmitted for the given term. The membership
 // loop stops raft. Until then the transport refuses all requests and counts no votes.
 //
-// The witnesses are saved with the verdict, because the directory may not know them as members.
-func (q *quarantine) noteRollback(term uint64, evidence string, witnesses []string) {
+// The known members are saved with the verdict, because the directory may not know them as members.
+func (q *quarantine) noteRollback(term uint64, evidence string, knownMembers []string) {
 	if side := q.cause.Load(); side != nil { // first: a readmission is saved before this is cleared
-		if q.declared() && side.witnesses == nil {
-			q.cause.CompareAndSwap(side, &quarantineCause{side.fault, side.detail, side.since, witnesses})
+		if q.declared() && side.knownMembers == nil {
+			q.cause.CompareAndSwap(side, &quarantineCause{side.fault, side.detail, side.since, knownMembers})
 		}
 		return
 	}
 	if readmission := q.identity.Get().Pardon; readmission != nil && term < readmission.Term {
 		return
 	}
-	first := q.cause.CompareAndSwap(nil, &quarantineCause{datadir.SetBack, evidence, time.Now(), witnesses})
+	first := q.cause.CompareAndSwap(nil, &quarantineCause{datadir.SetBack, evidence, time.Now(), knownMembers})
 	if !first {
 		return
 	}
 	q.log.Error("the data directory was set back to an earlier state; this node takes no part in the cluster until it has the present data", "evidence", evidence)
-	if err := q.identity.Update(func(id *datadir.Identity) error { id.SetBack, id.Witnesses = evidence, witnesses; return nil }); err != nil {
+	if err := q.identity.Update(func(id *datadir.Identity) error { id.SetBack, id.Witnesses = evidence, knownMembers; return nil }); err != nil {
 		q.log.Warn("cannot save that the data directory was set back", "error", err)
 	}
 	q.wake.Notify()

@@ -44,7 +44,7 @@ func (g *Group) reportLog() *logReport {
 		r.Members = append(r.Members, string(server.ID))
 	}
 	if side := g.quarantine.why(); side != nil {
-		r.Witnesses = slices.Concat(side.witnesses, g.identity.Get().Witnesses) // they may not be saved yet
+		r.Witnesses = slices.Concat(side.knownMembers, g.identity.Get().Witnesses) // they may not be saved yet
 	} else if r.Readmitted {
 		r.Witnesses = g.identity.Get().Witnesses
 	}

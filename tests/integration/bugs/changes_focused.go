@@ -28,7 +28,7 @@ var focusedChanges = []change{
 	}},
 	// The receipt of a forwarded pipeline has OK for a command that a limit has refused.
 	{"receipt-hides-refusal", simulation, `commands|answers`, edits{
-		{"cluster/propose/queue_request.go", `tx.tellWitness(r.evaluated, refusal)`, `tx.tellWitness(r.evaluated, tx.refusal)`},
+		{"cluster/propose/queue_request.go", `tx.tellObserver(r.evaluated, refusal)`, `tx.tellObserver(r.evaluated, tx.refusal)`},
 	}},
 	// The sweep drops a deletion at the revision of the compaction, which a watch must still get.
 	{"sweep-drops-last-deletion", simulation, `etcd events`, edits{

@@ -1,7 +1,7 @@
 package world
 
 // A program may fail when the cluster could not help it. To know when that is, the simulation
-// watches each node with a witness: a plain client that writes all the time, and that no fault
+// watches each node with a canary: a plain client that writes all the time, and that no fault
 // hits.
 
 import (
@@ -19,11 +19,11 @@ import (
 
 const (
 	tickTime = 100 * time.Millisecond
-	// witnessPause is the mean time between two writes of a witness. A write that takes longer than
-	// witnessLimit shows an outage. So an outage seems up to half a second shorter than it is.
+	// canaryPause is the mean time between two writes of a canary. A write that takes longer than
+	// canaryLimit shows an outage. So an outage seems up to half a second shorter than it is.
 	// A distance adds to both (plan.writeLimit).
-	witnessPause = 250 * time.Millisecond
-	witnessLimit = 200 * time.Millisecond
+	canaryPause = 250 * time.Millisecond
+	canaryLimit = 200 * time.Millisecond
 )
 
 // nodes is a set of machines, with a bit for each index.
@@ -43,8 +43,8 @@ type faultCounts struct {
 	dropped lastSeen // it has ended in another way, or the operator has disconnected its clients
 }
 
-// witness has the state of a node's witness.
-type witness struct {
+// canary has the state of a node's canary.
+type canary struct {
 	acked   atomic.Int64 // writes so far
 	failed  atomic.Bool  // the last write was not acknowledged
 	waiting atomic.Pointer[time.Time]
@@ -53,33 +53,33 @@ type witness struct {
 	rebooted atomic.Bool
 }
 
-func (w *world) startWitnesses() {
+func (w *world) startCanaries() {
 	for _, m := range w.machines {
 		go func() {
 			c := plain{net: w.desk, addr: m.at(respPort)}
 			for i := 0; !w.ending.Load(); i++ {
 				now := time.Now()
-				m.witness.waiting.Store(&now)
+				m.canary.waiting.Store(&now)
 				reply, _ := c.do(5*time.Second, "SET", "witness/"+m.name, strconv.Itoa(i))
 				ok := reply == harness.SimpleString("OK")
 				if text, refused := reply.(harness.RedisError); refused {
 					w.checkError(c.addr, []string{"SET"}, string(text), now)
 				}
-				m.witness.waiting.Store(nil)
-				if m.witness.failed.Store(!ok); ok {
-					m.witness.acked.Add(1)
-					m.witness.rebooted.Store(false)
+				m.canary.waiting.Store(nil)
+				if m.canary.failed.Store(!ok); ok {
+					m.canary.acked.Add(1)
+					m.canary.rebooted.Store(false)
 				}
 				if p := m.process.Load(); ok && p != nil && p.leads.Load() > 0 && rand.IntN(32) == 0 {
 					try(p.acked)
 				}
-				time.Sleep(witnessPause*4/5 + upTo(witnessPause*2/5))
+				time.Sleep(canaryPause*4/5 + upTo(canaryPause*2/5))
 			}
 		}()
 	}
 }
 
-func (x *witness) serves(limit time.Duration) bool {
+func (x *canary) serves(limit time.Duration) bool {
 	since := x.waiting.Load()
 	return !x.failed.Load() && (since == nil || time.Since(*since) < limit)
 }
@@ -114,10 +114,10 @@ func (w *world) sample() {
 	s.paused = s.at.UnixNano() < w.pausedUntil.Load()
 	rebooted := 0
 	for _, m := range w.machines {
-		if m.noteProgress(); m.witness.rebooted.Load() {
+		if m.noteProgress(); m.canary.rebooted.Load() {
 			rebooted++
 		}
-		if m.witness.serves(w.plan.writeLimit()) {
+		if m.canary.serves(w.plan.writeLimit()) {
 			s.serving |= m.only()
 		}
 		if p := m.process.Load(); m.faultCounts.faults.Load() > 0 || p != nil && p.hurt() {
@@ -188,7 +188,7 @@ func (p *program) conditionsOf(while time.Duration, uses nodes, writes bool) con
 		case s.paused && writes:
 			s.faulty, s.silent, paused = allNodes, allNodes, paused || age <= while
 		case s.paused && s.faulty == 0:
-			s.serving = allNodes // the witnesses cannot tell
+			s.serving = allNodes // the canaries cannot tell
 		}
 		if c.faults = c.faults || s.faulty != 0 || cut != 0 || s.began > 0; age > while {
 			continue

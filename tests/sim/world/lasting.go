@@ -49,12 +49,12 @@ func (w *world) leaveFaults(rng *rand.Rand) bool {
 	for range w.plan.lastingTime / serveTime {
 		var before []int64
 		for _, m := range w.machines {
-			before = append(before, m.witness.acked.Load())
+			before = append(before, m.canary.acked.Load())
 		}
 		time.Sleep(serveTime)
 		for _, m := range w.machines {
 			// A node that alone cannot reach the leader deposes nobody. Its clients must move on.
-			if healthy&m.only() != 0 && w.checks(majorityServes, m.faultCounts.faults.Load() > 0 || !w.isMajority(healthy)) && m.witness.acked.Load() == before[m.index] {
+			if healthy&m.only() != 0 && w.checks(majorityServes, m.faultCounts.faults.Load() > 0 || !w.isMajority(healthy)) && m.canary.acked.Load() == before[m.index] {
 				w.violate(majorityServes, "", "%s has acknowledged no write for %v, although %s are healthy", m.name, serveTime, w.names(healthy))
 			}
 		}
@@ -131,9 +131,9 @@ func (w *world) loseLeaders(times int) bool {
 		w.inject(faults[0], m, 0)
 		calm()
 		other := m.other()
-		goal := other.witness.acked.Load() + 3
+		goal := other.canary.acked.Load() + 3
 		served := w.await(majorityServes, "writes without "+m.name, func() error {
-			if other.witness.acked.Load() < goal {
+			if other.canary.acked.Load() < goal {
 				return fmt.Errorf("%s acknowledges none", other.name)
 			}
 			return nil

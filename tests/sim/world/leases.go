@@ -68,10 +68,10 @@ func (w *world) mostLeaseTime(since time.Time, ttl time.Duration) (passed time.D
 }
 
 // leastLeaseTime returns how much of a lease's time has passed since a moment, at least: the time
-// in which a node has served its witness, writes have not stalled, and nobody was elected. It also
+// in which a node has served its canary, writes have not stalled, and nobody was elected. It also
 // returns the grace that the lease may get now.
 func (w *world) leastLeaseTime(since time.Time) (passed, grace time.Duration) {
-	unnoticed := witnessPause*6/5 + w.plan.writeLimit() + tickTime // of an outage
+	unnoticed := canaryPause*6/5 + w.plan.writeLimit() + tickTime // of an outage
 	serving, recent := time.Duration(0), w.samplesSince(since.Add(-leaseGrace))
 	samples := w.samplesSince(since)
 	for i, s := range samples {
@@ -89,7 +89,7 @@ func (w *world) leastLeaseTime(since time.Time) (passed, grace time.Duration) {
 }
 
 // stalled reports whether a sample lies in a time longer than countedStall in which no entry was
-// applied. Between distant nodes, a witness waits too long to notice that.
+// applied. Between distant nodes, a canary waits too long to notice that.
 func stalled(samples []sample, i int) bool {
 	byApplied := func(s sample, applied uint64) int { return cmp.Compare(s.applied, applied) }
 	first, _ := slices.BinarySearchFunc(samples, samples[i].applied, byApplied)

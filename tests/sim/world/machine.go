@@ -51,7 +51,7 @@ type machine struct {
 	lastWords   atomic.Pointer[func(data []byte) bool]
 	drive       drive
 	faultCounts faultCounts
-	witness     witness
+	canary      canary
 
 	scrubbing scrubbing
 
@@ -274,7 +274,7 @@ func (p *process) end(power bool) {
 func (m *machine) rebootLocked() {
 	m.replaceDiskLocked(m.disk.CrashClone(rand.New(rand.NewPCG(rand.Uint64(), 0))))
 	m.boots, m.bootedAt = m.boots+1, time.Now()
-	m.witness.rebooted.Store(true)
+	m.canary.rebooted.Store(true)
 }
 
 func (m *machine) replaceDiskLocked(disk *simdisk.Mem) {

@@ -25,7 +25,7 @@ func splitIntoGroups(m *machine) func() {
 	}
 	reader := &plain{net: w.desk, addr: m.at(respPort)}
 	for range rand.IntN(4) { // a node takes shortcuts after a recent read
-		reader.exchange(witnessLimit, someRead(m)...)
+		reader.exchange(canaryLimit, someRead(m)...)
 	}
 	var healed atomic.Bool
 	heals := []func(){func() { healed.Store(true) }}

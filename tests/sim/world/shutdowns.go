@@ -48,7 +48,7 @@ func (m *machine) shutDown() (up func()) {
 func (w *world) isDegraded() bool {
 	return len(w.active()) > 0 || slices.ContainsFunc(w.machines, func(m *machine) bool {
 		p := m.process.Load()
-		return p == nil || p.ctx.Err() != nil || !m.witness.serves(w.plan.writeLimit())
+		return p == nil || p.ctx.Err() != nil || !m.canary.serves(w.plan.writeLimit())
 	})
 }
 

@@ -1,6 +1,6 @@
 package world
 
-// Elsewhere a slow disk excuses the programs, because the witnesses take it for an outage. In this
+// Elsewhere a slow disk excuses the programs, because the canaries take it for an outage. In this
 // phase nothing else goes wrong, so there is no excuse: the disk of the leader, or all disks,
 // become slow at once and stay so.
 

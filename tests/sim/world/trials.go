@@ -1,6 +1,6 @@
 package world
 
-// Amid faults, the witnesses excuse much. A trial is a phase before the faults in which only one
+// Amid faults, the canaries excuse much. A trial is a phase before the faults in which only one
 // thing goes wrong, so its checkers can ask for more: slow disks (slowdisks.go), a leader that half
 // fails (halffailures.go), overload (overload.go), the removal of a node (deliveries.go), and a
 // rolling restart that changes a setting (rollout.go).

@@ -91,7 +91,7 @@ func readOwnWrites(p *program) {
 
 // writeWithSDK compares the time of each write with the outage that plain clients have seen.
 func writeWithSDK(p *program) {
-	allowed := 1500*time.Millisecond + 6*p.plan.trip // of which half a second and three trips are the witnesses' error
+	allowed := 1500*time.Millisecond + 6*p.plan.trip // of which half a second and three trips are the canaries' error
 	db := p.newSDK()
 	p.repeat(200*time.Millisecond, func() {
 		began := time.Now()

@@ -1,7 +1,7 @@
 package world
 
 // In half of the runs the nodes have zones, and in half of them they are far apart from the start
-// to the end. A distance is no fault, so it excuses no program: the witnesses allow for it. Clients
+// to the end. A distance is no fault, so it excuses no program: the canaries allow for it. Clients
 // are always beside their nodes.
 
 import (
@@ -68,9 +68,9 @@ func (w *world) placeMachines() {
 	}
 }
 
-// writeLimit is how long the write of a witness may take without an outage. Through a follower it
+// writeLimit is how long the write of a canary may take without an outage. Through a follower it
 // needs two round trips, and it may wait for a third one behind a large entry.
-func (p *plan) writeLimit() time.Duration { return witnessLimit + 3*p.trip }
+func (p *plan) writeLimit() time.Duration { return canaryLimit + 3*p.trip }
 
 // shortTTL is the shortest time to live that a holder can keep in this run.
 func (p *plan) shortTTL() time.Duration {
@@ -145,9 +145,9 @@ func (w *world) loseZone() bool {
 	name := []string{lostZone, isolatedZone}[rand.IntN(2)]
 	w.inject(faultNamed(name), m, 0)
 	served := !slices.ContainsFunc(w.machines, func(other *machine) bool {
-		goal := other.witness.acked.Load() + 3
+		goal := other.canary.acked.Load() + 3
 		return other.zone() != m.zone() && !w.await(outlivesZone, "writes without zone "+m.zone(), func() error {
-			if other.witness.acked.Load() < goal {
+			if other.canary.acked.Load() < goal {
 				return fmt.Errorf("%s acknowledges none", other.name)
 			}
 			return nil
