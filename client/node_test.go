@@ -297,7 +297,7 @@ func TestWaitingForAConnectionIsNotSent(t *testing.T) {
 	}
 }
 
-// waiting returns how many requests were sent and not answered, without the client's own questions.
+// waiting returns how many requests were sent and not answered, without the client's own requests.
 func (c *Client) waiting() int {
 	c.nodes.mu.Lock()
 	defer c.nodes.mu.Unlock()

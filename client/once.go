@@ -170,12 +170,12 @@ func (o *operation) settle(requests []request, outcomes []outcome, sent time.Tim
 			return err
 		}
 		e.attempts++
-		questions, answers := make([]request, len(open)), make([]outcome, len(open))
+		queries, answers := make([]request, len(open)), make([]outcome, len(open))
 		for j, i := range open {
 			s := requests[i].slot
-			questions[j] = request{name: "ONCE", args: []string{s.name, strconv.FormatUint(s.number, 10)}, kind: kind{quick: true}, plain: true}
+			queries[j] = request{name: "ONCE", args: []string{s.name, strconv.FormatUint(s.number, 10)}, kind: kind{quick: true}, plain: true}
 		}
-		o.try(questions, answers, &e)
+		o.try(queries, answers, &e)
 		if max(time.Since(sent), time.Now().Round(0).Sub(sent)) > trustTime { // only the wall clock counts a suspension
 			return nil
 		}
@@ -193,7 +193,7 @@ func (o *operation) settle(requests []request, outcomes []outcome, sent time.Tim
 var errSettled = errors.New("its answer was lost, and the cluster has confirmed that it was not applied")
 
 // learn replaces an unknown outcome by what the answer to ONCE slot number says. It returns false
-// if the question should be asked again.
+// if the request should be sent again.
 func (o *outcome) learn(answer *outcome) (final bool) {
 	if answer.fate != answered {
 		return answer.fate == refused

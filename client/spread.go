@@ -28,7 +28,7 @@ func (r *request) aboutData() bool {
 	return r.read && r.name != "INFO" && r.name != "ROLE" && !nodeCommands[r.name]
 }
 
-// noteRoundTrip records how long the node took to answer a question about itself. One slow answer
+// noteRoundTrip records how long the node took to answer a request about itself. One slow answer
 // says little, so the estimate rises slowly.
 func (n *node) noteRoundTrip(took time.Duration) {
 	if old := time.Duration(n.roundTrip.Load()); old != 0 && took > old {

@@ -100,7 +100,7 @@ func (p *Patient) Wait(ctx context.Context) (datadir.Healing, error) {
 	}
 }
 
-// HandleControl answers the questions for the node's state.
+// HandleControl answers the requests for the node's state.
 func (p *Patient) HandleControl(_ context.Context, from string, data []byte) ([]byte, error) {
 	req, err := decodeEnvelope(from, data)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 )
 
 // A node that was set back (heal_watermarks.go) is quarantined: its raft stops, and it only answers
-// questions. Usually the others have a healthy majority, and it comes back under a new id
+// requests. Usually the others have a healthy majority, and it comes back under a new id
 // (heal.go). A directory that an operator has marked as restored begins in quarantine, so its safety
 // depends on no watermark and no timing.
 //

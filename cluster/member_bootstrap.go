@@ -78,7 +78,7 @@ func (b *bootstrapper) step(ctx context.Context) (done bool, err error) {
 }
 
 // suspectsCluster reports whether the nodes that this one misses could be a cluster, or whether it
-// has met one. It asks in this order, because a seed may answer between the two questions. If no
+// has met one. It asks in this order, because a seed may answer between the two requests. If no
 // number is expected, one missing node could be a cluster.
 func (b *bootstrapper) suspectsCluster() bool {
 	return b.unseen() >= quorumOf(b.expect) || len(b.met()) > 0

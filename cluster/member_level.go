@@ -396,7 +396,7 @@ func (l *levels) await(ctx context.Context, level int) error {
 	return nil
 }
 
-// levelPause is the pause between two questions of NeedLevel.
+// levelPause is the pause between two requests of NeedLevel.
 const levelPause = 20 * time.Millisecond
 
 // noteLevel adds the level, and what holds it back, from the answers of the nodes.

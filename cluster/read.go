@@ -13,14 +13,14 @@ import (
 // leader for a read index, and wait until this node has applied that entry. Linearizable reads on a
 // follower (read_index.go), the age of stale reads (read_staleness.go) and backups all rest on it.
 //
-// Callers who wait at the same time share a question. They wait in two queues, because a
+// Callers who wait at the same time share a request. They wait in two queues, because a
 // linearizable read goes to the leader after a few milliseconds, and must not stand behind callers
 // who wait a second for this node to apply entries.
 type reads struct {
 	group *Group
 
 	forReads  confirm.Coalescer[readIndex]
-	answers   atomic.Bool // the leader has answered the question of forReads that has ended last
+	answers   atomic.Bool // the leader has answered the request of forReads that has ended last
 	quorum    *confirm.Quorum
 	lagged    atomic.Int64 // when a read last lacked an entry, by the group's monotonic clock
 	restUntil atomic.Int64 // until then, by that clock, this node leaves the majority to the leader

@@ -16,7 +16,7 @@ import (
 // some entry, and that entry was committed before the read ended. It remains to show that the read
 // misses nothing that anybody had seen before it began.
 //
-//   - The question leaves after the read has begun (confirm.Coalescer). Questions may overlap, but
+//   - The request leaves after the read has begun (confirm.Coalescer). Requests may overlap, but
 //     a read gets only the answer to its own.
 //   - A follower that has applied more than the leader. Another node may have shown an entry that
 //     the leader has committed and not applied yet. So the leader applies all that it has committed
@@ -40,7 +40,7 @@ import (
 //     level 1. From that level on, no such node can be a member.
 
 const (
-	// indexTimeout is the time for one question. A read may wait for two.
+	// indexTimeout is the time for one request. A read may wait for two.
 	indexTimeout = 300 * time.Millisecond
 	// A node lags, and leaves a read to the leader, if it lacks more than lagEntries, or needs more
 	// than lagTime and a round trip to apply them. Asking the leader is quicker then.
@@ -76,7 +76,7 @@ func (r *reads) here(ctx context.Context) (*ReadTx, error) {
 	if g.damage.found() != nil || g.divergence.found() != nil || g.store.Adopting() {
 		return nil, errLags
 	}
-	if !r.answers.Load() { // no read waits for a leader that has not answered the last question
+	if !r.answers.Load() { // no read waits for a leader that has not answered the last request
 		r.forReads.Ask()
 		return nil, errLags
 	}

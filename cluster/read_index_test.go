@@ -10,7 +10,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 )
 
-// unheard loses the questions of a node for the terms of others, if lost returns true for it.
+// unheard loses the requests of a node for the terms of others, if lost returns true for it.
 type unheard struct {
 	Peers
 	id   string

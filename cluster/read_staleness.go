@@ -8,7 +8,7 @@ import (
 
 // A stale read is answered from this node's store. When the node has caught up with the leader
 // (reads.catchUp), it shows every write that was acknowledged before it asked. So its data is no
-// older than that question.
+// older than that request.
 //
 // The age is measured by this node's monotonic clock, and includes the time during which the
 // machine was suspended (clock.Steady). If a virtual machine was paused without noticing it, its
@@ -28,7 +28,7 @@ const freshTimeout = time.Second
 func (n *Node) Age() (age time.Duration, known bool) { return n.group.reads.Age() }
 
 // Freshen returns nil when this node shows every write that was acknowledged before the call. All
-// who wait share one question to the leader, and it gets a second and the slack at most.
+// who wait share one request to the leader, and it gets a second and the slack at most.
 func (n *Node) Freshen(ctx context.Context) error { return n.group.reads.Freshen(ctx) }
 
 // NoteStaleRead makes this node catch up if its data may be old, and does not wait for that.
@@ -85,7 +85,7 @@ func (r *reads) refresh() error {
 	if err := r.catchUp(ctx); err != nil {
 		return err
 	}
-	for { // questions overlap, so a later one may have had its answer
+	for { // requests overlap, so a later one may have had its answer
 		last := r.freshAt.Load()
 		stored := r.freshAt.CompareAndSwap(last, max(last, int64(began)))
 		if stored {

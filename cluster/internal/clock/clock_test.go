@@ -282,7 +282,7 @@ func TestRestartWithoutAMajorityOfRightClocks(t *testing.T) {
 	}
 }
 
-// TestPausedLeaderKeepsTheTime: the leader is paused between its question and each answer, so the
+// TestPausedLeaderKeepsTheTime: the leader is paused between its request and each answer, so the
 // others' clocks seem to be ahead.
 func TestPausedLeaderKeepsTheTime(t *testing.T) {
 	s := newClockSim(t, 3)

@@ -10,21 +10,21 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// maxRequests limits the questions that are under way. Only nodes that do not answer reach it.
+// maxRequests limits the requests that are under way. Only nodes that do not answer reach it.
 const maxRequests = 32
 
-// Coalescer lets many callers share the answer to one question. An answer serves everybody who was
-// waiting when the question was asked, and nobody who came later.
+// Coalescer lets many callers share the answer to one request. An answer serves everybody who was
+// waiting when the request was sent, and nobody who came later.
 //
-// Questions may overlap, and then their answers arrive in any order. So each caller gets the answer
-// to its own question from Wait. A variable with the last answer could hold that to an earlier one.
+// Requests may overlap, and then their answers arrive in any order. So each caller gets the answer
+// to its own request from Wait. A variable with the last answer could hold that to an earlier one.
 type Coalescer[T any] struct {
 	wake wait.Signal
 
 	mu   sync.Mutex
 	next *waiting[T] // callers who wait for the next answer; nil if there are none
 	over bool
-	// asking counts the questions that are under way. crowded says that the last caller who joined
+	// asking counts the requests that are under way. crowded says that the last caller who joined
 	// has met another one.
 	asking  int
 	crowded bool
@@ -41,7 +41,7 @@ type waiting[T any] struct {
 func NewCoalescer[T any]() Coalescer[T] { return Coalescer[T]{wake: wait.NewSignal()} }
 
 // join adds the caller to those who get the next answer, and returns them. It returns nil if there
-// will be no more answers. The question is asked even if the caller does not wait.
+// will be no more answers. The request is sent even if the caller does not wait.
 func (c *Coalescer[T]) join() *waiting[T] {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -76,10 +76,10 @@ func (c *Coalescer[T]) asked() {
 	c.asking--
 }
 
-// Ask makes sure that the question will be asked after this call. It does not wait for the answer.
+// Ask makes sure that the request will be sent after this call. It does not wait for the answer.
 func (c *Coalescer[T]) Ask() { c.join() }
 
-// Wait waits for the answer to a question that is asked after this call has begun.
+// Wait waits for the answer to a request that is sent after this call has begun.
 func (c *Coalescer[T]) Wait(ctx context.Context) (answer T, err error) {
 	mine := c.join()
 	if mine == nil {
@@ -93,7 +93,7 @@ func (c *Coalescer[T]) Wait(ctx context.Context) (answer T, err error) {
 	}
 }
 
-// Run asks whenever somebody has joined. The next question leaves when the last one is answered, or
+// Run asks whenever somebody has joined. The next request leaves when the last one is answered, or
 // after the time that gap returns, unless that is 0. gap may be nil. When ctx ends, those who still
 // wait get ErrClosed.
 func (c *Coalescer[T]) Run(ctx context.Context, gap func() time.Duration, ask func() (T, error)) {

@@ -10,8 +10,8 @@ import (
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
-// overlapping runs a Coalescer with a gap of a millisecond. The answer to a question is its number.
-func overlapping(t *testing.T, takes func(question int64) time.Duration) (c *Coalescer[int64], asked *atomic.Int64) {
+// overlapping runs a Coalescer with a gap of a millisecond. The answer to a request is its number.
+func overlapping(t *testing.T, takes func(request int64) time.Duration) (c *Coalescer[int64], asked *atomic.Int64) {
 	c, asked = new(NewCoalescer[int64]()), new(atomic.Int64)
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
@@ -26,18 +26,18 @@ func overlapping(t *testing.T, takes func(question int64) time.Duration) (c *Coa
 	return c, asked
 }
 
-// TestOverlappingReadsGetTheAnswersToTheirOwnQuestions: an earlier answer may lack a write that was
+// TestOverlappingReadsGetTheAnswersToTheirOwnRequests: an earlier answer may lack a write that was
 // acknowledged before the read began.
-func TestOverlappingReadsGetTheAnswersToTheirOwnQuestions(t *testing.T) {
+func TestOverlappingReadsGetTheAnswersToTheirOwnRequests(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		times := []time.Duration{0, 40 * time.Millisecond, 10 * time.Millisecond, 90 * time.Millisecond, 20 * time.Millisecond}
-		c, _ := overlapping(t, func(question int64) time.Duration { return times[question] })
+		c, _ := overlapping(t, func(request int64) time.Duration { return times[request] })
 		var reads sync.WaitGroup
-		for question := int64(1); question < 5; question++ {
+		for request := int64(1); request < 5; request++ {
 			reads.Go(func() {
 				began := time.Now()
-				if got, err := c.Wait(t.Context()); got != question || err != nil || time.Since(began) != times[question] {
-					t.Errorf("read %d gets answer %d after %s: %v", question, got, time.Since(began), err)
+				if got, err := c.Wait(t.Context()); got != request || err != nil || time.Since(began) != times[request] {
+					t.Errorf("read %d gets answer %d after %s: %v", request, got, time.Since(began), err)
 				}
 			})
 			time.Sleep(2 * time.Millisecond)
@@ -46,7 +46,7 @@ func TestOverlappingReadsGetTheAnswersToTheirOwnQuestions(t *testing.T) {
 	})
 }
 
-func TestQuestionsToSilentNodesDoNotPileUp(t *testing.T) {
+func TestRequestsToSilentNodesDoNotPileUp(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		c, asked := overlapping(t, func(int64) time.Duration { return time.Second })
 		for range 5000 {
@@ -54,7 +54,7 @@ func TestQuestionsToSilentNodesDoNotPileUp(t *testing.T) {
 			time.Sleep(100 * time.Microsecond)
 		}
 		if asked.Load() != maxRequests {
-			t.Errorf("%d questions are under way, want %d", asked.Load(), maxRequests)
+			t.Errorf("%d requests are under way, want %d", asked.Load(), maxRequests)
 		}
 	})
 }

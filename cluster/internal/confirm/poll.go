@@ -20,9 +20,9 @@ const (
 	askAllEvery = 100 * time.Millisecond
 )
 
-// poll asks voters for their term. Each question beyond a majority would only cost two nodes some
+// poll asks voters for their term. Each request beyond a majority would only cost two nodes some
 // processor time. So it asks the voters that agreed first last time, and the rest when one of these
-// fails or is late. Runs may overlap: each counts only the answers to its own questions.
+// fails or is late. Runs may overlap: each counts only the answers to its own requests.
 type poll struct {
 	group uint32
 	call  func(ctx context.Context, node string, req []byte) ([]byte, error)

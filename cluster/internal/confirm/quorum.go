@@ -6,7 +6,7 @@ import (
 )
 
 // If the leader ran a round for the reads of each follower, it would limit the reads of the whole
-// cluster. So a follower finds the majority itself, while its question is on the way to the leader.
+// cluster. So a follower finds the majority itself, while its request is on the way to the leader.
 // The leader only says that it leads in the follower's term, and has the same voters (Rounds.Holds).
 // The follower counts the leader and itself, so among three voters it asks nobody else.
 //

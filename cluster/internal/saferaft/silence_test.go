@@ -88,7 +88,7 @@ func TestFollowerWithAnExtendedTimeoutThatIsAskedLeavesTheVotersTimeToAgree(t *t
 			t.Fatal("it does not agree")
 		}
 		if took := now.Sub(asked); over && took < delay || !over && took > 2*delay {
-			t.Fatalf("%v after the question, raft's time-out is over: %t", took, over)
+			t.Fatalf("%v after the request, raft's time-out is over: %t", took, over)
 		} else if over {
 			break
 		}

@@ -25,7 +25,7 @@ import (
 const (
 	// LongTime is how long a command may take, unless scripts may take longer.
 	LongTime = 30 * time.Second
-	// pollTime is how long the leader keeps a follower's question about a long command open.
+	// pollTime is how long the leader keeps a follower's request about a long command open.
 	pollTime = 400 * time.Millisecond
 	// allLongVariable is for tests. If this variable of the environment is not empty, every write
 	// runs as a long command.

@@ -14,7 +14,7 @@ import (
 )
 
 // renew asks for the answer to a message whose only command is running, until there is one. Each
-// question gives the command a new deadline. The command goes on if its client leaves, as in Redis.
+// request gives the command a new deadline. The command goes on if its client leaves, as in Redis.
 func (f *forwarder) renew(t *message) (answer []byte, err error) {
 	f.freeSlot(t)
 	p := t.members[0]
@@ -40,8 +40,8 @@ func (f *forwarder) renew(t *message) (answer []byte, err error) {
 	}
 }
 
-// question asks the leader for the end of one long command, for all clients that it holds.
-type question struct {
+// endRequest asks the leader for the end of one long command, for all clients that it holds.
+type endRequest struct {
 	clients  int // the forwarder's mu guards it
 	waiters  waiters
 	answered chan struct{}
@@ -55,10 +55,10 @@ func (f *forwarder) awaitLong(ctx context.Context, hold wait.Hold, client wait.C
 		defer f.mu.Unlock()
 		return !f.closed && ctx.Err() == nil
 	}
-	q := f.questions[hold]
+	q := f.endRequests[hold]
 	if q == nil {
-		q = &question{answered: make(chan struct{})}
-		f.questions[hold] = q
+		q = &endRequest{answered: make(chan struct{})}
+		f.endRequests[hold] = q
 		f.running.Go(func() { f.askForEnd(hold, q) })
 	}
 	q.clients++
@@ -78,14 +78,14 @@ func (f *forwarder) awaitLong(ctx context.Context, hold wait.Hold, client wait.C
 	}
 }
 
-// askForEnd answers a question. After an error the clients find out for themselves.
-func (f *forwarder) askForEnd(hold wait.Hold, q *question) {
+// askForEnd answers a request. After an error the clients find out for themselves.
+func (f *forwarder) askForEnd(hold wait.Hold, q *endRequest) {
 	defer close(q.answered)
 	for running := true; ; {
 		f.mu.Lock()
 		clients := q.clients
 		if !running || clients == 0 {
-			delete(f.questions, hold)
+			delete(f.endRequests, hold)
 			f.mu.Unlock()
 			return
 		}

@@ -63,7 +63,7 @@ func TestLongCommandRunsOnceAndFailsNobody(t *testing.T) {
 			if n := r.writes.Load() - messages; n > 1 {
 				t.Errorf("held writes have made %d messages", n)
 			}
-			time.Sleep(37 * time.Millisecond) // not at the instant between two of the follower's questions
+			time.Sleep(37 * time.Millisecond) // not at the instant between two of the follower's requests
 			synctest.Wait()
 			if s := r.leader.LongCommand(); s.Name != "EXEC" || s.Client != "10.0.0.1:5" || s.Keys[0] != "hot" || s.Waiting != waiters || s.Running < 10*time.Second {
 				t.Errorf("%s: operators see %+v", through, s)

@@ -25,7 +25,7 @@ import (
 // use it, forget the old one. All nodes take a step before any node takes the next one. So any two
 // nodes can always connect, and the next leader can continue where the last one stopped.
 //
-// An outsider who knows the old secret must not learn the new one. So nodes answer questions about
+// An outsider who knows the old secret must not learn the new one. So nodes answer requests about
 // their secrets with fingerprints. Only a leader that a majority has just confirmed sends the new
 // secret, and only to members.
 //
@@ -360,7 +360,7 @@ func progressOf(all []*standing, pair []string) (r Rotation, behind []*standing,
 	return r, behind, lowest + 1
 }
 
-// secretTimeout limits one question to the members, because a node that is down never answers.
+// secretTimeout limits one request to the members, because a node that is down never answers.
 const secretTimeout = 2 * time.Second
 
 func (s *Rotator) askMembers(ctx context.Context, members []*standing, req secretRequest) {

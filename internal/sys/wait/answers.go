@@ -14,15 +14,15 @@ func WithAnswers(ctx context.Context, a Answers) context.Context {
 	return context.WithValue(ctx, answersKey{}, a)
 }
 
-// Shared returns the result of ask, or the answer that the pipeline has to this question already.
-func Shared[T any](ctx context.Context, question string, ask func() T) T {
+// Shared returns the result of ask, or the answer that the pipeline has to this request already.
+func Shared[T any](ctx context.Context, key string, ask func() T) T {
 	answers, _ := ctx.Value(answersKey{}).(Answers)
-	if known, ok := answers[question].(*T); ok {
+	if known, ok := answers[key].(*T); ok {
 		return *known
 	}
 	answer := ask()
 	if answers != nil {
-		answers[question] = &answer
+		answers[key] = &answer
 	}
 	return answer
 }

@@ -100,12 +100,12 @@ func stalled(samples []sample, i int) bool {
 // leaseAPI is one of the ways to get a lease with a key.
 type leaseAPI struct {
 	name   string
-	grant  func(ctx context.Context, key string, ttl time.Duration) (renew question, err error)
+	grant  func(ctx context.Context, key string, ttl time.Duration) (renew query, err error)
 	exists func(ctx context.Context, key string) (bool, error)
 }
 
-// question has an answer unless it returns an error.
-type question = func(context.Context) (bool, error)
+// query has an answer unless it returns an error.
+type query = func(context.Context) (bool, error)
 
 func (p *program) leaseAPIs() []leaseAPI {
 	db, etcd := p.newSDK(), newEtcd(p.net, p.addrs(etcdPort)...)
@@ -114,7 +114,7 @@ func (p *program) leaseAPIs() []leaseAPI {
 		return n > 0, err
 	}
 	return []leaseAPI{
-		{"Redis", func(ctx context.Context, key string, ttl time.Duration) (question, error) {
+		{"Redis", func(ctx context.Context, key string, ttl time.Duration) (query, error) {
 			id, err := db.Do(ctx, "LEASE", "GRANT", ttl.Milliseconds())
 			if err == nil {
 				_, err = db.Do(ctx, "SET", key, "", "LEASE", id)
@@ -127,7 +127,7 @@ func (p *program) leaseAPIs() []leaseAPI {
 				return true, err
 			}, err
 		}, inRedis},
-		{"etcd", func(ctx context.Context, key string, ttl time.Duration) (question, error) {
+		{"etcd", func(ctx context.Context, key string, ttl time.Duration) (query, error) {
 			lease, err := etcd.Grant(ctx, int64(ttl.Seconds()))
 			if err == nil {
 				_, err = etcd.Put(ctx, key, "", clientv3.WithLease(lease.ID))
@@ -148,7 +148,7 @@ func (p *program) leaseAPIs() []leaseAPI {
 }
 
 // grantSession is leaseAPI.grant for Consul, whose sessions last for twice their TTL.
-func (p *program) grantSession(ctx context.Context, key string, ttl time.Duration) (question, error) {
+func (p *program) grantSession(ctx context.Context, key string, ttl time.Duration) (query, error) {
 	agents := make([]*consul.Client, len(p.machines))
 	agent := func() *consul.Client {
 		m := p.anyMachine()
@@ -177,7 +177,7 @@ type lease struct {
 	api           string
 	name          string
 	ttl           time.Duration
-	renew, exists question
+	renew, exists query
 	// The last grant or renewal that has succeeded was between these times.
 	sent, answered time.Time
 }

@@ -155,8 +155,8 @@ func within(limit time.Duration, call func(context.Context) error) error {
 	return call(ctx)
 }
 
-// ask asks a question, and waits a second for the answer.
-func ask(q question) (bool, error) {
+// ask runs a query, and waits a second for the answer.
+func ask(q query) (bool, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	return q(ctx)
