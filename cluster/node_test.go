@@ -78,7 +78,7 @@ func TestWipedNodeTakesItsPlaceOnceTheOldOneIsRemoved(t *testing.T) {
 	})
 }
 
-func TestStrangersAreRejected(t *testing.T) {
+func TestForeignNodesAreRejected(t *testing.T) {
 	t.Parallel()
 	clustertest.InVirtualTime(t, func(t *testing.T) {
 		c := newTestCluster(t, nil)

@@ -337,13 +337,13 @@ func TestOnlyNodesAreSelected(t *testing.T) {
 		o.nodes.Spec.Selector.MatchLabels, o.budget.Spec.Selector.MatchLabels, apart.LabelSelector.MatchLabels,
 		o.services[0].Spec.Selector, o.services[1].Spec.Selector,
 	}
-	strangers := []labels.Set{o.job.Spec.Template.Labels, o.hooks[0].Spec.Template.Labels, o.backup.Spec.JobTemplate.Spec.Template.Labels, install(t, "other", "").nodes.Spec.Template.Labels}
+	outsiders := []labels.Set{o.job.Spec.Template.Labels, o.hooks[0].Spec.Template.Labels, o.backup.Spec.JobTemplate.Spec.Template.Labels, install(t, "other", "").nodes.Spec.Template.Labels}
 	for _, set := range selectors {
 		selector := labels.SelectorFromSet(set)
 		if !selector.Matches(labels.Set(o.nodes.Spec.Template.Labels)) {
 			t.Errorf("%v misses the nodes", selector)
 		}
-		for _, pod := range strangers {
+		for _, pod := range outsiders {
 			if selector.Matches(pod) {
 				t.Errorf("%v selects %v", selector, pod)
 			}

@@ -40,10 +40,10 @@ func connect(t *testing.T, g *Gossip) net.Conn {
 	return conn
 }
 
-// TestSilentStrangersTakeFewConnections: without a limit, each stranger would take a file
+// TestSilentUnauthenticatedClientsTakeFewConnections: without a limit, each client would take a file
 // descriptor of the node for two seconds. A node without free descriptors cannot create the next
 // segment, and stops.
-func TestSilentStrangersTakeFewConnections(t *testing.T) {
+func TestSilentUnauthenticatedClientsTakeFewConnections(t *testing.T) {
 	g, other := startGossip(t, "n1", "127.0.0.1:0"), startGossip(t, "n2", "127.0.0.1:0")
 	for range 4 * maxStreams {
 		connect(t, g)
@@ -56,9 +56,9 @@ func TestSilentStrangersTakeFewConnections(t *testing.T) {
 	}
 }
 
-// TestStrangerCannotFillTheMemory: without a limit, a node would read up to 20 MiB from each
-// stranger before it knows whether the stranger has the secret.
-func TestStrangerCannotFillTheMemory(t *testing.T) {
+// TestUnauthenticatedClientCannotFillTheMemory: without a limit, a node would read up to 20 MiB
+// from each client before it knows whether the client has the secret.
+func TestUnauthenticatedClientCannotFillTheMemory(t *testing.T) {
 	const size = 20 << 20
 	conn := connect(t, startGossip(t, "n1", "127.0.0.1:0"))
 	announced := binary.BigEndian.AppendUint32([]byte{10}, size) // an encrypted state

@@ -1,8 +1,8 @@
-// Package logging keeps a log from doing harm. Limit bounds the lines that strangers can cause, and
-// a Queue lets a node go on while nobody reads its output.
+// Package logging keeps a log from doing harm. Limit bounds the lines that unauthenticated clients
+// can cause, and a Queue lets a node go on while nobody reads its output.
 //
-//	strangers := logging.Limit(log)     // one for each port
-//	strangers.Warn("refused a connection", "from", addr)
+//	limited := logging.Limit(log)     // one for each port
+//	limited.Warn("refused a connection", "from", addr)
 package logging
 
 import (

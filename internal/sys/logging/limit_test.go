@@ -10,7 +10,7 @@ import (
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
-func TestStrangersCannotFillTheLog(t *testing.T) {
+func TestUnauthenticatedClientsCannotFillTheLog(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		var out strings.Builder
 		log := Limit(slog.New(slog.NewTextHandler(&out, nil)))

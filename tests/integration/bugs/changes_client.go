@@ -71,7 +71,7 @@ var clientChanges = []change{
 		{"internal/server/accounts/accounts.go", `max(a.Patience, executor.LeaderWait)`, `executor.LeaderWait`},
 	}},
 	// A node that lags refuses the password of a new user.
-	{"new-users-are-strangers", "internal/server TestNewUserLogsInAtANodeThatLags", `WRONGPASS.*want ".OK"`, edits{
+	{"new-users-are-unknown", "internal/server TestNewUserLogsInAtANodeThatLags", `WRONGPASS.*want ".OK"`, edits{
 		{"internal/dispatch/access_login.go", `if accepted == nil && sure {`, `if false {`},
 	}},
 	// A distant node that lags never learns that its users are up to date, and refuses commands.
