@@ -140,8 +140,8 @@ func (f *foundry) wipe(id string) *founder {
 // step lets one node do a step, which may fail.
 func (f *foundry) step(id string) { _, _ = f.nodes[id].boot.step(context.Background()) }
 
-// settle steps all nodes until nothing changes any more.
-func (f *foundry) settle() {
+// converge steps all nodes until nothing changes any more.
+func (f *foundry) converge() {
 	for range 20 {
 		for _, id := range f.ids() {
 			if !f.nodes[id].down {
@@ -195,7 +195,7 @@ func TestExpectedNodesFoundOneCluster(t *testing.T) {
 				t.Fatalf("%d of %d nodes founded %v", i, n+1, clusters)
 			}
 			f.add(fmt.Sprint("n", i), n+1)
-			f.settle()
+			f.converge()
 		}
 		f.wantOneCluster(f.ids()...)
 	}
@@ -205,15 +205,15 @@ func TestNodesThatExpectAnotherNumberDoNotCount(t *testing.T) {
 	f := newFoundry(t, "a", "b")
 	f.add("c", 0)
 	f.add("d", 2)
-	f.settle()
+	f.converge()
 	if clusters := f.clusters(); len(clusters) != 0 {
 		t.Errorf("founded %v", clusters)
 	}
 	f.add("e", 3)
-	f.settle()
+	f.converge()
 	f.wantOneCluster("a", "b", "e")
 	f.add("f", 2) // d could found a cluster with f, but now there is one to join
-	f.settle()
+	f.converge()
 	f.wantOneCluster("a", "b", "e")
 }
 
@@ -221,19 +221,19 @@ func TestCrashAfterTheDecision(t *testing.T) {
 	f := newFoundry(t)
 	a := f.add("a", 1)
 	a.boot.found = func(context.Context, []datadir.Founder) error { return errors.New("the process dies here") }
-	f.settle()
+	f.converge()
 	if a.identity.Get().ClusterID == "" {
 		t.Fatal("nothing was decided")
 	}
 	f.start(a)
-	f.settle()
+	f.converge()
 	f.wantOneCluster("a")
 	// If raft had started and the log is missing, data was lost. Then the node must not found the
 	// cluster again.
 	must(t, a.identity.Update(func(id *datadir.Identity) error { id.Started = true; return nil }))
 	a.founded = nil
 	f.start(a)
-	f.settle()
+	f.converge()
 	if len(a.founded) > 0 {
 		t.Error("a cluster whose raft had started was founded again")
 	}
@@ -292,7 +292,7 @@ func TestFoundingSurvivesALostDisk(t *testing.T) {
 	}
 	f.wipe("c") // the new node waits for an operator, as after any lost disk
 	f.loseNothing()
-	f.settle()
+	f.converge()
 	f.wantOneCluster("a", "b")
 }
 
@@ -308,12 +308,12 @@ func TestFounderThatLostItsDiskLeavesOneCluster(t *testing.T) {
 	a.down, b.down = true, true
 	f.add("y", 3)
 	f.add("z", 3)
-	f.settle()
+	f.converge()
 	f.wantOneCluster("x", "y", "z")
 	f.wipe("x")
 	f.start(a)
 	f.start(b)
-	f.settle()
+	f.converge()
 	f.wantOneCluster("y", "z")
 }
 
@@ -323,7 +323,7 @@ func TestFounderThatLostItsDiskLeavesOneCluster(t *testing.T) {
 func TestNodesThatAreCutOffFoundNoSecondCluster(t *testing.T) {
 	for _, agreed := range []bool{false, true} {
 		f := newFoundry(t, "x", "y", "z")
-		f.settle()
+		f.converge()
 		f.unseen = 2
 		cutOff := func(id string) bool { return id != "y" && id != "z" }
 		for _, n := range []*founder{f.add("a", 3), f.add("b", 3), f.wipe("x")} {
@@ -333,7 +333,7 @@ func TestNodesThatAreCutOffFoundNoSecondCluster(t *testing.T) {
 			f.agree("a", "1", "a", "b", "x")
 			f.agree("b", "1", "a", "b", "x")
 		}
-		f.settle()
+		f.converge()
 		f.wantOneCluster("y", "z")
 	}
 }
@@ -345,7 +345,7 @@ func TestOneMissingSeedDoesNotStopAFounding(t *testing.T) {
 	for _, id := range []string{"a", "b", "c"} {
 		f.add(id, 3)
 	}
-	f.settle()
+	f.converge()
 	f.wantOneCluster("a", "b", "c")
 }
 
@@ -366,13 +366,13 @@ func twoSets(t *testing.T) *foundry {
 func TestTwoSetsThatLostTheirCommonFounderLeaveOneCluster(t *testing.T) {
 	f := twoSets(t)
 	f.wipe("x")
-	f.settle()
+	f.converge()
 	if got := f.clusters(); len(got) > 0 {
 		t.Errorf("clusters: %v", got)
 	}
 	f.wipe("a") // the nodes' logs tell the operator to do this
 	f.wipe("b")
-	f.settle()
+	f.converge()
 	f.wantOneCluster("a~new", "b~new", "x~new")
 }
 
@@ -383,7 +383,7 @@ func TestLostFounderMayReturnWithoutBootstrapExpect(t *testing.T) {
 	f := twoSets(t)
 	delete(f.nodes, "x")
 	f.add("x~new", 0)
-	f.settle()
+	f.converge()
 	if got := f.clusters(); len(got) > 0 {
 		t.Errorf("clusters: %v", got)
 	}
@@ -410,7 +410,7 @@ func TestClusterOfMostFoundersIsNotReplaced(t *testing.T) {
 	f.agree("c", "x", "a", "b", "c")
 	f.wipe("a")
 	f.wipe("b")
-	f.settle()
+	f.converge()
 	if got := f.clusters(); len(got) > 0 {
 		t.Errorf("clusters: %v", got)
 	}
@@ -423,7 +423,7 @@ func TestConflictingSetsAreResolved(t *testing.T) {
 	f.agree("b", "1", "a", "b", "c")
 	f.agree("d", "2", "b", "c", "d")
 	f.agree("c", "2", "b", "c", "d")
-	f.settle()
+	f.converge()
 	if clusters := f.clusters(); len(clusters) != 1 {
 		t.Errorf("clusters %v", clusters)
 	}
@@ -506,7 +506,7 @@ func TestFoundingUnderFaults(t *testing.T) {
 			n.sees = func(string) bool { return true }
 			f.start(n)
 		}
-		f.settle()
+		f.converge()
 		clusters := slices.Collect(maps.Values(f.clusters()))
 		if len(clusters) != 1 || len(clusters[0]) < 2 || wipeAt >= 60 && len(clusters[0]) != 3 { // a node that lost its disk joins later, through the leader
 			for _, id := range f.ids() {
@@ -695,13 +695,13 @@ func TestNodesThatMetAClusterFoundNoSecondOne(t *testing.T) {
 // nodes of its cluster. Two added nodes have only x in their --join, so they miss nobody.
 func TestNodeThatMissesItsSeedsAgreesToNoFounding(t *testing.T) {
 	f := newFoundry(t, "x", "y", "z")
-	f.settle()
+	f.converge()
 	x := f.wipe("x")
 	x.boot.unseen = func() int { return 2 }
 	for _, n := range []*founder{f.add("a", 3), f.add("b", 3), x} {
 		n.sees = func(id string) bool { return id != "y" && id != "z" }
 	}
-	f.settle()
+	f.converge()
 	f.wantOneCluster("y", "z")
 }
 

@@ -19,8 +19,8 @@ const (
 	// does.
 	startTimeout = 15 * time.Second
 	longestPause = 4 * time.Second
-	// settleTime is for raftcask's nodes, which measure disks and round trips once a second.
-	settleTime = 1500 * time.Millisecond
+	// warmUpTime is for raftcask's nodes, which measure disks and round trips once a second.
+	warmUpTime = 1500 * time.Millisecond
 	// probeInterval is the time between two small writes, and between two reads.
 	probeInterval = 20 * time.Millisecond
 	// lockTime is the shortest lease that etcd grants.
@@ -71,7 +71,7 @@ func (t *trial) prepare(ctx context.Context, disks *slowDisks) error {
 	disks.set(t.nodes[0], t.cell.disk.others)
 	disks.set(t.nodes[1], t.cell.disk.others)
 	disks.set(t.nodes[2], t.cell.disk.follower)
-	wait.For(ctx, settleTime)
+	wait.For(ctx, warmUpTime)
 	return nil
 }
 

@@ -31,8 +31,8 @@ func take(members []Member, steps ...Step) []Member {
 	return members
 }
 
-// settle takes steps until there are none.
-func settle(t *testing.T, members []Member, most int) []Member {
+// rebalance takes steps until there are none.
+func rebalance(t *testing.T, members []Member, most int) []Member {
 	t.Helper()
 	for range 10 {
 		steps := Next(members, most)
@@ -161,7 +161,7 @@ func TestVotesEndUpAsWellPlacedAsTheyCanBe(t *testing.T) {
 		if strings.Contains(text, "?") {
 			continue // the cluster waits for an unwell voter
 		}
-		end := settle(t, parse(text), 5)
+		end := rebalance(t, parse(text), 5)
 		if slices.ContainsFunc(end, func(m Member) bool { return m.Voter && m.State < Well }) {
 			continue
 		}
@@ -213,7 +213,7 @@ func TestWhoVotesInTheEnd(t *testing.T) {
 		{"a damaged voter gets a healthy majority", "- -# +", 5, "---"},
 		{"it does so in any zone", "-# -# A", 5, "--a"},
 	} {
-		if got := votingZones(settle(t, parse(c.members), c.most)); got != c.want {
+		if got := votingZones(rebalance(t, parse(c.members), c.most)); got != c.want {
 			t.Errorf("%s: %q ends with the voters %s, want %s", c.name, c.members, got, c.want)
 		}
 	}

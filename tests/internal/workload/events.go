@@ -194,9 +194,9 @@ func (e *events) subscribe(ctx context.Context, f *Traffic, addr string) {
 	}
 }
 
-// settle waits until the watchers have got the last write. It makes new ones for a watcher that has
+// drain waits until the watchers have got the last write. It makes new ones for a watcher that has
 // just begun again.
-func (e *events) settle(f *Traffic) {
+func (e *events) drain(f *Traffic) {
 	c := f.raw(f.addrs[0])
 	defer c.close()
 	tries := 0

@@ -147,8 +147,8 @@ func (j *jobs) account(a *actor) {
 	}
 }
 
-// settle takes the remaining jobs, and deletes their collections.
-func (j *jobs) settle(f *Traffic) {
+// drain takes the remaining jobs, and deletes their collections.
+func (j *jobs) drain(f *Traffic) {
 	c := f.raw(f.addrs[f.rng.IntN(len(f.addrs))])
 	defer c.close()
 	for _, q := range queues {

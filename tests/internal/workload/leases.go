@@ -90,8 +90,8 @@ func (l *leases) hold(f *Traffic, a *actor) {
 	}
 }
 
-// settle waits for the last lease to end, since nobody renews it.
-func (l *leases) settle(f *Traffic) {
+// drain waits for the last lease to end, since nobody renews it.
+func (l *leases) drain(f *Traffic) {
 	c := f.raw(f.addrs[0])
 	defer c.close()
 	harness.Eventually(f.t, HealBound, "the last lease ends", func() error {

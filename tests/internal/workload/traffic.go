@@ -176,7 +176,7 @@ func (f *Traffic) Checkpoint(atRest func()) {
 	f.gate.close()
 	defer f.gate.open()
 	for _, s := range f.stories {
-		s.settle(f)
+		s.drain(f)
 	}
 	if err := f.compareReplicas(); err != nil {
 		f.violations = append(f.violations, err)

@@ -119,11 +119,11 @@ func (w *world) loseLeaders(times int) bool {
 	}
 	w.note("", "PHASE lost leaders")
 	for range times {
-		// The last leader must be back. Otherwise unsettle could leave it one vote of three.
+		// The last leader must be back. Otherwise destabilize could leave it one vote of three.
 		if !w.await(comesBack, "the cluster can lose a node", func() error { return errors.Join(w.allReady(), w.canLoseOne()) }) {
 			return false
 		}
-		calm := w.unsettle()
+		calm := w.destabilize()
 		m := w.leader()
 		if m == nil {
 			m = w.anyMachine()
@@ -145,9 +145,9 @@ func (w *world) loseLeaders(times int) bool {
 	return w.await(comesBack, "all nodes are ready after the last lost leader", w.allReady)
 }
 
-// unsettle does, for three seconds at most, what can lead to another leader or to other voters. The
-// returned function ends the cuts of the network.
-func (w *world) unsettle() (calm func()) {
+// destabilize does, for three seconds at most, what can lead to another leader or to other voters.
+// The returned function ends the cuts of the network.
+func (w *world) destabilize() (calm func()) {
 	var heals []func()
 	voters := rand.IntN(2) == 0
 	for end := time.Now().Add(upTo(3 * time.Second)); time.Now().Before(end); time.Sleep(upTo(300 * time.Millisecond)) {
