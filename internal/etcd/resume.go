@@ -23,7 +23,7 @@ func (s *stream) noteQuiet() {
 	s.sub.look(0)
 	for _, w := range s.watches {
 		quiet := mvcc.Quiet{From: w.resume, Through: s.sub.next - 1}
-		if w.in != &s.current || w.resume > s.lastNote || quiet.From > quiet.Through || w.noted == quiet.Through {
+		if w.in != &s.current || w.resume > s.lastQuietRevision || quiet.From > quiet.Through || w.noted == quiet.Through {
 			continue
 		}
 		known := !w.repeats
@@ -36,7 +36,7 @@ func (s *stream) noteQuiet() {
 		w.noted = quiet.Through
 		s.server.cfg.History.NoteQuiet(w.name(), quiet)
 	}
-	s.lastNote = s.sub.next
+	s.lastQuietRevision = s.sub.next
 }
 
 // repeated returns the events from the revision of a watch's creation. If there are none, the
@@ -92,26 +92,26 @@ const (
 
 // leave ends the stream while this node is cut off, so that a client which resumes its watches
 // tries another node. This node cannot tell whether there is a better one, so leaving must do no
-// harm. A quiet watch may resume at a revision that is compacted, or repeat an event. A notice of
-// progress prevents both, but the program has not asked for one, so that is the last resort.
+// harm. A quiet watch may resume at a revision that is compacted, or repeat an event. A progress
+// notification prevents both, but the program has not asked for one, so that is the last resort.
 func (s *stream) leave() error {
 	now := time.Now()
 	if now.Sub(s.began) < leastStay {
 		return nil
 	}
-	if now.Sub(s.troubledAt) >= outageGap {
-		s.stayUntil = now.Add(longestStay)
+	if now.Sub(s.lastCutOff) >= outageGap {
+		s.outageDeadline = now.Add(longestStay)
 	}
-	s.troubledAt = now
-	if now.Before(s.stayUntil) && !s.server.contact.endsCallsSoon() && len(s.inexact()) > 0 {
+	s.lastCutOff = now
+	if now.Before(s.outageDeadline) && !s.server.contact.endsCallsSoon() && len(s.inexact()) > 0 {
 		return nil
 	}
 	return errMoveOn
 }
 
 // prepareResume comes before a stream ends with an error. If the client will open its watches
-// again, those that it could not resume exactly get a notice of progress. After a failed delivery,
-// such a notice could make the client skip events.
+// again, those that it could not resume exactly get a progress notification. After a failed
+// delivery, such a notice could make the client skip events.
 func (s *stream) prepareResume(why error) {
 	if s.ctx.Err() != nil {
 		why = s.whyEnded()

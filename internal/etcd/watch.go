@@ -14,8 +14,8 @@ import (
 	"github.com/raftcask/raftcask/internal/etcd/spans"
 )
 
-// stream has the watches of one call. One goroutine sends for all of them, so a notice of progress
-// never overtakes an event. Kubernetes would take a stale list for a consistent one.
+// stream has the watches of one call. One goroutine sends for all of them, so a progress
+// notification never overtakes an event. Kubernetes would take a stale list for a consistent one.
 type stream struct {
 	*call
 	sub     *subscription
@@ -24,17 +24,21 @@ type stream struct {
 	logins  int   // session.logins when the watches were checked
 	began   time.Time
 
-	// The watches that have had all events before the revision sub.next, and the others.
+	// A current watch has had all events before the revision sub.next. The others are behind, and
+	// must catch up first.
 	current, behind spans.Index[*watch]
 
-	progressing int       // watches that want notices of progress
-	asked       bool      // for a notice of progress
-	least       int64     // no notice may go back before this revision
-	sent        int       // responses with events since the last rest
-	stayUntil   time.Time // see leave
-	troubledAt  time.Time // the last call of leave
-	lastNote    int64     // sub.next at the last call of noteQuiet
-	unsent      bool      // after an error, the watches may count events that were never sent
+	progressWatches     int // how many watches want periodic progress notifications
+	progressRequested   bool
+	minProgressRevision int64 // no progress notification may name an earlier revision
+	lastQuietRevision   int64 // sub.next at the last call of noteQuiet
+
+	// While the node is cut off, a stream whose watches cannot resume exactly stays open until
+	// outageDeadline. lastCutOff tells one outage from the next.
+	outageDeadline, lastCutOff time.Time
+
+	sent   int  // responses with events since the last rest
+	unsent bool // after an error, the watches may count events that were never sent
 }
 
 type watch struct {
@@ -78,7 +82,7 @@ func (c *call) watch() (err error) {
 	tick := time.NewTicker(c.server.cfg.ProgressInterval)
 	defer tick.Stop()
 	notes := time.Tick(c.server.cfg.History.QuietInterval())
-	for s.lastNote = s.sub.next; requests != nil || len(s.watches) > 0; {
+	for s.lastQuietRevision = s.sub.next; requests != nil || len(s.watches) > 0; {
 		again, err := s.advance()
 		if err != nil || requests == nil && len(s.watches) == 0 {
 			return err
@@ -146,7 +150,7 @@ func (s *stream) answer(r *pb.WatchRequest) error {
 			return s.cancel(w, &pb.WatchResponse{})
 		}
 	case r.GetProgressRequest() != nil:
-		s.asked, s.least = true, max(s.least, s.server.contact.told.Load())
+		s.progressRequested, s.minProgressRevision = true, max(s.minProgressRevision, s.server.contact.told.Load())
 	}
 	return nil
 }
@@ -182,7 +186,7 @@ func (s *stream) create(r *pb.WatchCreateRequest) error {
 	if w.compacted = result.State.Compacted; w.start == 0 {
 		w.next, w.resume, w.repeats = revision+1, revision, true
 	}
-	s.least = max(s.least, revision)
+	s.minProgressRevision = max(s.minProgressRevision, revision)
 	if err := s.add(w); err != nil {
 		return err
 	}
@@ -215,7 +219,7 @@ func (s *stream) add(w *watch) error {
 	s.watches[w.id], w.inTail = w, s.sub.add(w.Span)
 	s.place(w)
 	if s.server.metrics.watches.Add(1); w.progress {
-		s.progressing++
+		s.progressWatches++
 	}
 	return s.hold(w.bytes())
 }
@@ -252,7 +256,7 @@ func (s *stream) remove(w *watch) {
 	s.sub.remove(w.inTail)
 	delete(s.watches, w.id)
 	if s.server.metrics.watches.Add(-1); w.progress {
-		s.progressing--
+		s.progressWatches--
 	}
 	_ = s.hold(-w.bytes())
 }
@@ -287,8 +291,8 @@ func (s *stream) reauthorize() error {
 // Unless again is nil, it says when to call advance again.
 func (s *stream) advance() (again <-chan time.Time, err error) {
 	wanted := int64(0)
-	if s.asked = s.asked && len(s.watches) > 0; s.asked {
-		wanted = s.least
+	if s.progressRequested = s.progressRequested && len(s.watches) > 0; s.progressRequested {
+		wanted = s.minProgressRevision
 	}
 	s.sub.look(wanted)
 	moved := true
@@ -302,7 +306,7 @@ func (s *stream) advance() (again <-chan time.Time, err error) {
 	if s.behind.Empty() {
 		s.pin(0)
 	}
-	if err == nil && s.asked && s.behind.Empty() && s.upToDate() {
+	if err == nil && s.progressRequested && s.behind.Empty() && s.upToDate() {
 		err = s.reportProgress()
 	}
 	rest := time.Duration(s.sent) * restPerWatch
@@ -319,12 +323,14 @@ func (s *stream) advance() (again <-chan time.Time, err error) {
 }
 
 // upToDate reports whether the current watches have had all events that this node has.
-func (s *stream) upToDate() bool { return s.sub.next > s.sub.seen && s.sub.next > s.least }
+func (s *stream) upToDate() bool {
+	return s.sub.next > s.sub.seen && s.sub.next > s.minProgressRevision
+}
 
 // reportProgress answers a request for progress. As in etcd, there is no answer while a watch begins
 // at a later revision: the client would resume it too early.
 func (s *stream) reportProgress() error {
-	s.asked = false
+	s.progressRequested = false
 	if err := s.reauthorize(); err != nil {
 		return err
 	}
@@ -341,7 +347,7 @@ func (s *stream) reportProgress() error {
 
 // tick tells the quiet watches that have asked for it how far they are.
 func (s *stream) tick() error {
-	if err := s.reauthorize(); err != nil || s.progressing == 0 {
+	if err := s.reauthorize(); err != nil || s.progressWatches == 0 {
 		return err
 	}
 	s.sub.look(0)
@@ -356,7 +362,7 @@ func (s *stream) tick() error {
 	return nil
 }
 
-// notify sends a notice of progress for one watch, if that has begun and is not behind.
+// notify sends a progress notification for one watch, if that has begun and is not behind.
 func (s *stream) notify(w *watch) error {
 	next := s.sub.next
 	if w.repeats { // a node that lags may still lack the revision of the creation

@@ -28,9 +28,9 @@ var clientChanges = []change{
 	}},
 	// The watches of a stream stay at a cut-off node for one that was canceled long ago.
 	{"stream-stays-for-a-canceled-watch", "internal/server TestWatchesStayAtACutOffNodeOnlyWhileOneOfThemWouldRepeat", `the stream has stayed`, edits{
-		{"internal/etcd/resume.go", `now.Sub(s.began) < leastStay {`, `now.Sub(s.began) < leastStay || now.Before(s.stayUntil) {`},
+		{"internal/etcd/resume.go", `now.Sub(s.began) < leastStay {`, `now.Sub(s.began) < leastStay || now.Before(s.outageDeadline) {`},
 	}},
-	// A watch leaves a lagging node without a notice of progress, and repeats an event elsewhere.
+	// A watch leaves a lagging node without a progress notification, and repeats an event elsewhere.
 	{"watch-leaves-a-lagging-node-unwarned", "internal/server TestWatchThatLeavesALaggingNodeRepeatsNoEvent", `resumes with`, edits{
 		{"internal/etcd/resume.go", ` && !s.server.contact.endsCallsSoon()`, ``},
 		{"internal/etcd/resume.go", `why = s.whyEnded()`, `why = nil`}, // the notice after the node has ended the call
@@ -94,7 +94,7 @@ var clientChanges = []change{
 	{"watch-ends-without-a-notice", "internal/server TestWatchOfANodeThatLeavesRepeatsNoEvent", `resumes with`, edits{
 		{"internal/etcd/watch.go", `s.prepareResume(err)`, `_ = err`},
 	}},
-	// The last notice of progress lets etcd's Go client skip an event that was never sent.
+	// The last progress notification lets etcd's Go client skip an event that was never sent.
 	{"notice-follows-a-failed-delivery", "internal/server TestWatchWhoseNodeIsRemovedDuringADeliveryMissesNoEvent", `never got`, edits{
 		{"internal/etcd/resume.go", ` || s.unsent`, ``},
 	}},

@@ -45,7 +45,7 @@ func (l *Ledger) Teach(node int, request *pb.WatchCreateRequest) *Watch {
 	return w
 }
 
-// Got records a response for the watch, or a notice of progress for its whole stream.
+// Got records a response for the watch, or a progress notification for its whole stream.
 func (w *Watch) Got(r *pb.WatchResponse) {
 	l := w.ledger
 	l.mu.Lock()
