@@ -99,7 +99,7 @@ func (tx *Tx) keepsExpired() bool { return tx.full == bitcask.Full && !tx.entry.
 func (tx *Tx) hideExpired(key []byte, expireAt int64) {
 	switch {
 	case keyspace.IsFieldTimer(key): // the fields may have expired later than their timer
-		tx.entry.reads.hidExpired = true
+		tx.hidExpired = true
 	case !keyspace.IsReceipt(keyString(key)):
 		tx.hides(expireAt)
 	}
@@ -109,6 +109,6 @@ func (tx *Tx) hideExpired(key []byte, expireAt int64) {
 // advance the time in the log.
 func (tx *Tx) needsOnlyTime() bool {
 	env := txenv.Find(tx)
-	hid := tx.keepsExpired() && env.OnlyReads && tx.entry.reads.hidExpired
+	hid := tx.keepsExpired() && env.OnlyReads && tx.hidExpired
 	return (hid || env.LogsTime) && len(tx.overlay.undo) == 0
 }
