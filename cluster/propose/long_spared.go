@@ -43,7 +43,7 @@ type sparedLeases struct {
 
 // noteRenewal is called for each put of a timer.
 func (tx *Tx) noteRenewal(timer []byte, expireAt int64) {
-	if !tx.expiring && (tx.own != nil || tx.beside != nil) {
+	if !tx.expiring && (tx.longStore != nil || tx.runningLong != nil) {
 		ttl := time.Duration(min(expireAt-tx.latest, mostSpared.Milliseconds())) * time.Millisecond
 		tx.renewals = append(tx.renewals, renewal{timer, ttl})
 	}

@@ -16,7 +16,7 @@ var longChanges = []change{
 	}},
 	// Others create keys in a range that the long command has walked.
 	{"ranges-are-not-frozen", "cluster/propose TestLongCommandHoldsOnlyThoseWhoWriteItsKeys", `beside DELPREFIX p: <nil>`, edits{
-		{"cluster/propose/tx_walk.go", `tx.own.long.freezePrefix(prefix)`, ``},
+		{"cluster/propose/tx_walk.go", `tx.longStore.long.freezePrefix(prefix)`, ``},
 	}},
 	// A flush passes a long command, which then writes heads without their nodes.
 	{"flush-passes-a-long-command", "cluster/propose TestLongCommandHoldsOnlyThoseWhoWriteItsKeys", `FLUSHALL beside`, edits{
@@ -28,7 +28,7 @@ var longChanges = []change{
 	}},
 	// WATCH misses a key that was created and deleted while the transaction ran.
 	{"long-transaction-misses-writes", "cluster/propose TestWatchSeesWritesBesideALongCommand", `key of another: false`, edits{
-		{"cluster/propose/tx.go", `tx.own != nil && tx.own.writtenSince(key, index)`, `false`},
+		{"cluster/propose/tx.go", `tx.longStore != nil && tx.longStore.writtenSince(key, index)`, `false`},
 	}},
 	// A long command is proposed after its client was told UNKNOWN.
 	{"long-command-outlives-its-deadline", "cluster/propose TestLongCommandIsNotProposedAfterItsDeadline", `applied after its client was told UNKNOWN: true`, edits{
