@@ -107,7 +107,7 @@ func TestClustersOpenWholeAndTheirBackupsContinue(t *testing.T) {
 		backup := filepath.Join(home, "backup")
 		p.run(t, "cask", "backup", nodes[0].dir, backup)
 		for _, n := range nodes {
-			n.stop(syscall.SIGKILL)
+			n.stop(t, syscall.SIGKILL)
 		}
 		if want.LevelThree != nil {
 			want.LevelThree.wantSameIDs(t, nodes)

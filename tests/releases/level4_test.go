@@ -70,7 +70,7 @@ func (p program) writeZonedCluster(t *testing.T, home string) *levelFour {
 		return errors.Join(ask(t, c, "LEASE RENEW "+four.Lease).Err(), wantSlowLeaseClock(nodes[1]))
 	})
 	for _, n := range nodes {
-		n.stop(syscall.SIGKILL)
+		n.stop(t, syscall.SIGKILL)
 		four.Addresses = append(four.Addresses, n.peer, n.gossip)
 	}
 	must(t, wantSlowLeaseClock(nodes[1]))
@@ -117,7 +117,7 @@ func beginFollowing(t *testing.T, n *node) {
 // slowDownSyncs delays each sync of a node's log, until the node ends. It needs strace, so only
 // the recording of a release may use it.
 func slowDownSyncs(t *testing.T, n *node) {
-	tracer := exec.CommandContext(t.Context(), "strace", "-f", "-o", os.DevNull, "-p", fmt.Sprint(n.process.Process.Pid),
+	tracer := exec.CommandContext(t.Context(), "strace", "-f", "-o", os.DevNull, "-p", fmt.Sprint(n.process.PID()),
 		"-e", "trace=fdatasync", "-e", "inject=fdatasync:delay_enter=300ms")
 	must(t, tracer.Start())
 	t.Cleanup(func() { _ = tracer.Wait() }) // a signal is no success

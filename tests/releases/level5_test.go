@@ -105,7 +105,7 @@ func (p program) writeLimitedNode(t *testing.T, home string) {
 		{Key: []byte("moved"), Value: []byte("newest"), Create: importBase, Mod: keptRevision, Version: 3},
 	}})
 	request(t, n, &mvcc.Request{Verb: mvcc.CutHistory, Import: 1, Revision: keptRevision})
-	n.stop(syscall.SIGKILL)
+	n.stop(t, syscall.SIGKILL)
 }
 
 func (five *levelFive) want(t *testing.T, n *node) {

@@ -33,8 +33,8 @@ func (s *stored) storeOwners(t *testing.T, p program, home string) {
 	backUp(owner, "owner", "--owner", p.clusterID(t, owner))
 	backUp(staging, "copy")
 	s.Owners = &owners{Copy: p.clusterID(t, staging)}
-	owner.stop(syscall.SIGTERM)
-	staging.stop(syscall.SIGTERM)
+	owner.stop(t, syscall.SIGTERM)
+	staging.stop(t, syscall.SIGTERM)
 }
 
 func (p program) clusterID(t *testing.T, n *node) string {

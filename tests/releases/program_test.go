@@ -105,7 +105,7 @@ type node struct {
 	dir                            string
 	resp, http, peer, gossip, etcd string
 	flags                          []string // for this node alone
-	process                        *exec.Cmd
+	process                        *rig.Process
 }
 
 // newNodes returns nodes with the directories home/n1, home/n2 and so on, and with free addresses.
@@ -130,19 +130,20 @@ func (p program) serve(t *testing.T, nodes []*node, flags ...string) {
 	}
 	hasEtcd := p.accepts(t, "flag\tserve --etcd-addr")
 	for _, n := range nodes {
-		var log bytes.Buffer
-		n.process = p.command(t.Context(), slices.Concat([]string{
+		cmd := p.command(t.Context(), slices.Concat([]string{
 			"serve", "--id", filepath.Base(n.dir), "--data", n.dir,
 			"--resp-addr", n.resp, "--http-addr", n.http, "--peer-addr", n.peer, "--gossip-addr", n.gossip,
 		}, flags, n.flags)...)
 		if hasEtcd {
-			n.process.Args = append(n.process.Args, "--etcd-addr", n.etcd)
+			cmd.Args = append(cmd.Args, "--etcd-addr", n.etcd)
 		}
-		n.process.Stderr = &log
-		must(t, n.process.Start())
+		process, err := rig.StartLogged(cmd, filepath.Join(t.TempDir(), "node.log"))
+		must(t, err)
+		n.process = process
 		t.Cleanup(func() {
-			if n.stop(syscall.SIGKILL); t.Failed() {
-				t.Logf("the log of %s:\n%s", n.dir, &log)
+			must(t, process.Kill())
+			if t.Failed() {
+				t.Logf("the log of %s:\n%s", n.dir, process.Output())
 			}
 		})
 	}
@@ -153,10 +154,11 @@ func (p program) serve(t *testing.T, nodes []*node, flags ...string) {
 }
 
 // stop may be called again.
-func (n *node) stop(signal syscall.Signal) {
-	if n.process.Process.Signal(signal) == nil {
-		_ = n.process.Wait() // a signal is no success
-	}
+func (n *node) stop(t *testing.T, signal syscall.Signal) {
+	t.Helper()
+	must(t, n.process.Signal(signal))
+	_, err := n.process.Wait(waitTimeout)
+	must(t, err)
 }
 
 // client has a single connection.

@@ -154,7 +154,7 @@ func (p program) writeCluster(t *testing.T, home string, s *stored) {
 	p.run(t, "cask", "backup", nodes[0].dir, filepath.Join(home, "backup"))
 	s.Backup = maps.Clone(s.Cluster)
 	send(randomWrites(rng, 30))
-	nodes[0].stop(syscall.SIGTERM)
+	nodes[0].stop(t, syscall.SIGTERM)
 	c = nodes[1].client(t)
 	eventually(t, func() error { return c.DBSize(ctx).Err() })
 	send(randomWrites(rng, 30)) // n1 lacks these
@@ -165,7 +165,7 @@ func (p program) writeCluster(t *testing.T, home string, s *stored) {
 		defer p.wantUnfinishedFlush(t, nodes[1].dir)
 	}
 	for _, n := range nodes {
-		n.stop(syscall.SIGKILL)
+		n.stop(t, syscall.SIGKILL)
 		s.Addresses = append(s.Addresses, n.peer, n.gossip)
 	}
 	if s.LevelThree != nil {

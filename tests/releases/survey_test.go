@@ -116,7 +116,7 @@ func (p program) surveyAnswers(t *testing.T, found, want offers) {
 	})
 	ask("cluster transfer", addr)
 	for _, n := range nodes {
-		n.stop(syscall.SIGTERM)
+		n.stop(t, syscall.SIGTERM)
 	}
 	dir, backup := nodes[0].dir, filepath.Join(home, "backup")
 	for _, title := range []string{"cask stats", "cask verify", "cask digest", "cask dump", "cask dump --live"} {

@@ -13,7 +13,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cluster"
@@ -49,7 +48,7 @@ func TestMain(m *testing.M) {
 type process struct {
 	cmd            *exec.Cmd
 	stdout, stderr *lineWaiter
-	done           chan struct{} // closed when it has ended
+	child          *rig.Process
 }
 
 func start(t *testing.T, ready string, args ...string) *process {
@@ -59,20 +58,16 @@ func start(t *testing.T, ready string, args ...string) *process {
 
 func startCommand(t *testing.T, ready string, cmd *exec.Cmd) *process {
 	t.Helper()
-	p := &process{cmd: cmd, stdout: newLineWaiter(ready), stderr: newLineWaiter(ready), done: make(chan struct{})}
+	p := &process{cmd: cmd, stdout: newLineWaiter(ready), stderr: newLineWaiter(ready)}
 	p.cmd.Stdout, p.cmd.Stderr = p.stdout, p.stderr
-	if err := p.cmd.Start(); err != nil {
+	var err error
+	if p.child, err = rig.Start(cmd); err != nil {
 		t.Fatal(err)
 	}
-	go func() { defer close(p.done); _ = p.cmd.Wait() }() // the method exit returns the exit code
 	t.Cleanup(func() {
 		p.signal(syscall.SIGTERM) // dev removes its temporary directory
-		select {
-		case <-p.done:
-		case <-time.After(testTimeout):
-			t.Error("the process does not stop")
-			p.signal(syscall.SIGKILL)
-			<-p.done
+		if _, err := p.child.Wait(testTimeout); err != nil {
+			t.Error(err, p.child.Kill())
 		}
 		if t.Failed() {
 			t.Logf("%v\nstdout:\n%s\nstderr:\n%s", cmd.Args, p.stdout.text(), p.stderr.text())
@@ -92,13 +87,11 @@ func (p *process) stop(t *testing.T) int {
 
 func (p *process) exit(t *testing.T) int {
 	t.Helper()
-	select {
-	case <-p.done:
-		return p.cmd.ProcessState.ExitCode()
-	case <-time.After(testTimeout):
-		t.Fatal("the process does not end")
-		return 0
+	code, err := p.child.Wait(testTimeout)
+	if err != nil {
+		t.Fatal(err)
 	}
+	return code
 }
 
 // Distances of a node's other ports from its RESP port.
