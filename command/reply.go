@@ -185,7 +185,7 @@ func (r *Reply) Size() int {
 
 // String returns the reply as redis-cli shows it, for logs, tests and tools.
 func (r Reply) String() string {
-	causeTag := ") "
+	separator := ") "
 	switch r.kind {
 	case KindNone:
 		return "(no reply)"
@@ -204,13 +204,13 @@ func (r Reply) String() string {
 	case KindBool:
 		return "(" + strconv.FormatBool(r.num != 0) + ")"
 	case KindSet:
-		causeTag = "~ "
+		separator = "~ "
 	case KindMap:
-		causeTag = "# "
+		separator = "# "
 	}
 	var lines []string
 	for elem := range r.All() {
-		number := strconv.Itoa(len(lines)+1) + causeTag
+		number := strconv.Itoa(len(lines)+1) + separator
 		indent := strings.Repeat(" ", len(number))
 		lines = append(lines, number+strings.ReplaceAll(elem.String(), "\n", "\n"+indent))
 	}

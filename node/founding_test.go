@@ -84,8 +84,8 @@ func TestStartEndsWithItsContextWhileItLoadsTheKeys(t *testing.T) {
 	must(t, n.Close())
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	shortContext := cfg
-	shortContext.adjust = func(o *settings.Options) {
+	canceling := cfg
+	canceling.adjust = func(o *settings.Options) {
 		o.Host.FS = simdisk.NewFaulty(vfs.OS(), func(op simdisk.Op) *simdisk.Fault {
 			if strings.HasSuffix(op.Name, ".seg") {
 				cancel()
@@ -93,7 +93,7 @@ func TestStartEndsWithItsContextWhileItLoadsTheKeys(t *testing.T) {
 			return nil
 		})
 	}
-	if _, err := Start(ctx, shortContext); !errors.Is(err, context.Canceled) {
+	if _, err := Start(ctx, canceling); !errors.Is(err, context.Canceled) {
 		t.Fatalf("Start has returned %v", err)
 	}
 	wantCount(t, start(t, cfg), 2)

@@ -148,7 +148,7 @@ func TestHTTPAPI(t *testing.T) {
 		{"SessionsHoldLocks", sessionsHoldLocks},
 		{"TransactionIsAllOrNothing", transactionIsAllOrNothing},
 		{"IndexOfATransactionLosesNoUpdate", indexOfATransactionLosesNoUpdate},
-		{"ListIsOfOneMoment", listIsOneSnapshot},
+		{"ListIsOneSnapshot", listIsOneSnapshot},
 		{"QueriesBlockUntilTheirKeysChange", queriesBlockUntilTheirKeysChange},
 		{"ChangesComeAsJSONAndAsEvents", changesComeAsJSONAndAsEvents},
 		{"IndexesFollowOnlyTheirKeys", indexesFollowOnlyTheirKeys},

@@ -471,7 +471,7 @@ func TestEmptyEtcdMovesAndItsFirstRevisionFollows(t *testing.T) {
 func TestImportedLeaseWaitsForItsHolderAndVerifyAllowsForExpiry(t *testing.T) {
 	t.Parallel()
 	ctx, source := testContext(t), startEtcd(t)
-	url, longWait, hasty := "etcd://"+source.Endpoints()[0], start(t, 1), start(t, 1)
+	url, longGrace, shortGrace := "etcd://"+source.Endpoints()[0], start(t, 1), start(t, 1)
 	holder, stop := context.WithCancel(ctx)
 	defer stop()
 	lease := must(source.Grant(ctx, 5))(t).ID
@@ -483,19 +483,19 @@ func TestImportedLeaseWaitsForItsHolderAndVerifyAllowsForExpiry(t *testing.T) {
 			t.Fatalf("%v\nwant exit code %d and %q", r, code, want)
 		}
 	}
-	harness.MustCLI(t, testTimeout, "import", url, "--addr", longWait.AddrList(), "--etcd-lease-grace", "1h")
-	startMove(t, url, hasty, "--etcd-lease-grace", "6s").cutOver(0)
-	if r := <-connect(t, hasty.Nodes[0]).Watch(ctx, "lock", clientv3.WithRev(3)); len(r.Events) != 1 {
+	harness.MustCLI(t, testTimeout, "import", url, "--addr", longGrace.AddrList(), "--etcd-lease-grace", "1h")
+	startMove(t, url, shortGrace, "--etcd-lease-grace", "6s").cutOver(0)
+	if r := <-connect(t, shortGrace.Nodes[0]).Watch(ctx, "lock", clientv3.WithRev(3)); len(r.Events) != 1 {
 		t.Fatalf("a lock without a holder has not ended after the grace: %v", r.Err())
 	}
-	verify(hasty, 1, `missing: "lock"`)
-	verify(longWait, 0, "1 key and 1 lease")
+	verify(shortGrace, 1, `missing: "lock"`)
+	verify(longGrace, 0, "1 key and 1 lease")
 
 	stop()
 	must(source.Revoke(ctx, lease))(t)
-	verify(longWait, 0, "1 key went away")
-	ours := connect(t, longWait.Nodes[0])
+	verify(longGrace, 0, "1 key went away")
+	ours := connect(t, longGrace.Nodes[0])
 	must(ours.Put(ctx, "lock", "changed", clientv3.WithLease(lease)))(t)
 	must(source.Put(ctx, "later", ""))(t)
-	verify(longWait, 1, `only in the cluster: "lock"`)
+	verify(longGrace, 1, `only in the cluster: "lock"`)
 }

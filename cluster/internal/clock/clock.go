@@ -69,7 +69,7 @@ type Clock struct {
 	wall   func() time.Time     // wall clock of this machine; it may jump
 	steady func() time.Duration // time since this process began; it does not jump
 	log    *slog.Logger
-	marked anchor // the last anchor that was saved; owned by the goroutine that calls SaveAnchor
+	saved  anchor // the last anchor that was saved; owned by the goroutine that calls SaveAnchor
 
 	line  atomic.Pointer[timeline]
 	doubt atomic.Int64 // see Doubt

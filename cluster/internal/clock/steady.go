@@ -89,7 +89,7 @@ func (c *Clock) Resume(fs vfs.FS, dir string) {
 	}
 	c.Follow(anchor.Time + int64(uptime-anchor.Uptime))
 	c.told -= uptime - anchor.Uptime
-	c.marked = anchor
+	c.saved = anchor
 }
 
 // SaveAnchor saves the time for the next process. It writes nothing if the time is unknown, or if
@@ -105,9 +105,9 @@ func (c *Clock) SaveAnchor(fs vfs.FS, dir string) error {
 		return nil // this process was paused, so now and uptime are from different moments
 	}
 	anchor := anchor{Boot: boot, Uptime: uptime - silence, Time: now - int64(silence)}
-	age := anchor.Uptime - c.marked.Uptime
-	drift := time.Duration(anchor.Time-c.marked.Time) - age
-	if now == 0 || boot == "" || c.marked.Boot == boot && drift.Abs() < anchorDrift && age < trusted/2 {
+	age := anchor.Uptime - c.saved.Uptime
+	drift := time.Duration(anchor.Time-c.saved.Time) - age
+	if now == 0 || boot == "" || c.saved.Boot == boot && drift.Abs() < anchorDrift && age < trusted/2 {
 		return nil
 	}
 	data, err := json.Marshal(anchor)
@@ -115,7 +115,7 @@ func (c *Clock) SaveAnchor(fs vfs.FS, dir string) error {
 		err = vfs.WriteFileAtomic(fs, dir, File, data)
 	}
 	if err == nil {
-		c.marked = anchor
+		c.saved = anchor
 	}
 	return err
 }

@@ -10,20 +10,20 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 )
 
-// steppingDown leads for a number of requests.
+// steppingDown leads for a number of calls.
 type steppingDown struct {
 	distant
-	requests atomic.Int32
+	calls atomic.Int32
 }
 
-func (s *steppingDown) Leads(uint64) bool { return s.requests.Add(-1) >= 0 }
+func (s *steppingDown) Leads(uint64) bool { return s.calls.Add(-1) >= 0 }
 
 func TestDeposedLeaderDelaysNoElection(t *testing.T) {
 	t.Parallel()
 	clustertest.InVirtualTime(t, func(t *testing.T) {
 		sender, receiver := pair(t)
 		leader := new(steppingDown)
-		leader.requests.Store(1)
+		leader.calls.Store(1)
 		sender.logs = leader
 		mustNotArrive := func(what string, req *raft.AppendEntriesRequest) {
 			select {

@@ -87,7 +87,7 @@ func (w *model) elect() int {
 	return leader
 }
 
-func (w *model) healthState(node, leader int) Case {
+func (w *model) caseOf(node, leader int) Case {
 	faults := [states]datadir.Fault{damaged: datadir.Damaged, unopened: datadir.Damaged, setBack: datadir.SetBack, lastCopy: datadir.LastCopy}
 	chosen := w.longest(func(m machine) bool { return m.votes() || m.state == setBack && leader < 0 })
 	c := Case{Members: make([]Member, 0, len(w.machines))}
@@ -125,7 +125,7 @@ func (w *model) advance() (waits map[int]Step, moved bool) {
 		if m.state == sound || m.state == down || m.state == emptied {
 			continue
 		}
-		step := Decide(w.healthState(i, leader))
+		step := Decide(w.caseOf(i, leader))
 		switch {
 		case step.Action == Heal:
 			w.heal(i, leader, step)
@@ -275,7 +275,7 @@ func TestEveryCombination(t *testing.T) {
 
 func TestOnlyOneNodeHealsAtATime(t *testing.T) {
 	w := &model{machines: []machine{{sound, 1, true}, {sound, 1, true}, {sound, 1, true}, {sound, 1, false}, {damaged, 1, true}}}
-	c := w.healthState(4, 0)
+	c := w.caseOf(4, 0)
 	c.Members[3].Healing = true
 	if step := Decide(c); step.Action != Wait || step.Reason != "n3 to be healed first" {
 		t.Errorf("%+v", step)

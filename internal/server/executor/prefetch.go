@@ -220,8 +220,8 @@ func (l local) prefetch(ctx context.Context, deadline time.Time, calls []command
 	r.disk().Prefetch(ctx, txenv.DryRun{
 		N: len(calls), Deadline: deadline, Running: places.running, Waiting: places.waiting, Report: report,
 		OneKey: func(i int) bool { return usesOneKey(calls[i].Spec) },
-		Run: func(prefetched any, i int) {
-			tx, _ := prefetched.(command.Tx)
+		Run: func(dryRunTx any, i int) {
+			tx, _ := dryRunTx.(command.Tx)
 			txenv.Of(tx).Claim.Begin(r.memory)
 			l.observer.note(&calls[i])
 			calls[i].Run(tx, l.scripts)

@@ -57,11 +57,11 @@ func (c *crowd) wait() {
 		c.mu.Unlock()
 		return
 	}
-	slot := make(chan struct{})
-	c.waiting = append(c.waiting, slot)
+	ready := make(chan struct{})
+	c.waiting = append(c.waiting, ready)
 	c.queued.Store(true)
 	c.mu.Unlock()
-	<-slot
+	<-ready
 }
 
 // probe lets some clients go on whenever all that was ready has run. It ends when none waits.
@@ -87,8 +87,8 @@ func (c *crowd) release() (some bool) {
 		return false
 	}
 	n := min(len(c.waiting), together)
-	for _, slot := range c.waiting[:n] {
-		close(slot)
+	for _, ready := range c.waiting[:n] {
+		close(ready)
 	}
 	c.waiting = c.waiting[n:]
 	return true

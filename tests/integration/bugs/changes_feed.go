@@ -11,7 +11,7 @@ var feedChanges = []change{
 		{"cluster/propose/tx_collections.go", `if kind&keyspace.HasNodes == 0 {`, `if true {`},
 	}},
 	// A read of a collection sees some nodes before a write, and some after it.
-	{"collection-at-two-moments", "cluster/propose TestReadOfACollectionSeesOneSnapshot", `the read answered`, edits{
+	{"collection-at-two-snapshots", "cluster/propose TestReadOfACollectionSeesOneSnapshot", `the read answered`, edits{
 		{"cluster/propose/tx_read.go", `tx.pin = tx.store.Pin(); tx.pin != nil`, `false`},
 	}},
 	// A new leader ends leases that their holders could not renew during the election.

@@ -85,7 +85,7 @@ func (w *Workers) produce(c caller, rng *rand.Rand) {
 		for range 1 + rng.IntN(3) {
 			args = append(args, fmt.Sprint("job-", w.lastJob.Add(1)))
 		}
-		got := askWithRetries(c, args)[0]
+		got := askWithWorkerTimeout(c, args)[0]
 		if _, failed := got.reply.(harness.RedisError); failed {
 			got.outcome = harness.NotApplied
 		}
@@ -106,7 +106,7 @@ func (w *Workers) work(node int, slow bool, c caller, rng *rand.Rand) {
 		if rng.IntN(8) == 0 {
 			pops = append(pops, w.SomePop(rng))
 		}
-		for i, got := range askWithRetries(c, pops...) {
+		for i, got := range askWithWorkerTimeout(c, pops...) {
 			jobs += w.take(got.reply, Arrival{Pop: strings.Join(pops[i], " "), Node: node, Sent: sent, Answered: time.Now()})
 		}
 		if rng.IntN(20) == 0 {
@@ -120,7 +120,7 @@ func (w *Workers) work(node int, slow bool, c caller, rng *rand.Rand) {
 	}
 }
 
-func askWithRetries(c caller, commands ...[]string) []answer {
+func askWithWorkerTimeout(c caller, commands ...[]string) []answer {
 	ctx, cancel := context.WithTimeout(context.Background(), workerTimeout)
 	defer cancel()
 	return c.call(ctx, commands...)

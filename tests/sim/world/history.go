@@ -72,7 +72,7 @@ func readEntry(store *bitcask.Store, index uint64) (e logEntry, err error) {
 func (c *contents) apply(e logEntry) {
 	c.index, c.time = c.index+1, max(c.time, e.time)
 	for _, change := range e.changes {
-		if flushed, faultCounts := keyspace.ScopeOfMarker([]byte(change.key)); faultCounts && !change.deleted {
+		if flushed, isMarker := keyspace.ScopeOfMarker([]byte(change.key)); isMarker && !change.deleted {
 			maps.DeleteFunc(c.keys, func(key string, s stored) bool {
 				scope, has := keyspace.ScopeOf([]byte(key))
 				return has && scope == flushed && s.Version < c.index

@@ -83,13 +83,13 @@ func (w *world) writeInBulk() bool {
 		return false
 	}
 	t, term := w.newTrial("overload", w.plan.shortTTL()), w.progress.term.Load()
-	checker := func(failed bool, format string, args ...any) {
+	check := func(failed bool, format string, args ...any) {
 		if w.objects(othersGoOn, failed, w.plan.hiccups > 0) {
 			t.object(othersGoOn, format, args...)
 		}
 	}
 	kept := func(who string, cause error) {
-		checker(cause != nil, "%s has lost its lock of %v: %v", who, t.ttl, cause)
+		check(cause != nil, "%s has lost its lock of %v: %v", who, t.ttl, cause)
 	}
 	t.hold("the SDK", t.holdLock, kept)
 	t.hold("etcd's client", t.holdLease, kept)
@@ -98,7 +98,7 @@ func (w *world) writeInBulk() bool {
 		t.hold("a plain client at "+m.name, func() (<-chan error, error) { return t.holdPlainly(m) }, kept)
 		for _, args := range [][]string{{"SET", "small/" + m.name, "v"}, {"GET", "small/" + m.name}} {
 			t.keepSending(m, 500*time.Millisecond, time.Minute, args, func(e exchange) {
-				checker(!e.ok() || e.took > limit, "a small %s at %s got %v", args[0], m.name, e)
+				check(!e.ok() || e.took > limit, "a small %s at %s got %v", args[0], m.name, e)
 			})
 		}
 	}
@@ -113,12 +113,12 @@ func (w *world) writeInBulk() bool {
 		m := at[i%len(at)]
 		t.keepSending(m, time.Second, time.Minute, []string{"SET", "bulk", value}, func(e exchange) {
 			waited := e.took >= shippedLeaderWait-tickTime && strings.Contains(fmt.Sprint(e.reply), "not applied")
-			checker(!e.ok() && !waited, "a large SET at %s got %v", m.name, e)
+			check(!e.ok() && !waited, "a large SET at %s got %v", m.name, e)
 		})
 	}
 	time.Sleep(bulkTime)
 	t.end()
-	checker(w.progress.term.Load() != term, "the load has caused an election")
+	check(w.progress.term.Load() != term, "the load has caused an election")
 	workers.finish()
 	w.send(leader, "DEL", "bulk")
 	return w.await(comesBack, "all nodes are ready after the bulk writers", w.allReady)

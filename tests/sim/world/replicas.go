@@ -96,14 +96,14 @@ func checkOrder(store *bitcask.Store) error {
 	for cursor := store.ScanKeys(0, 1000, note); cursor != 0; {
 		cursor = store.ScanKeys(cursor, 1000, note)
 	}
-	lastSeen, err := store.Walk(nil, func(key []byte, _ bitcask.Item) bitcask.Step {
+	snapshot, err := store.Walk(nil, func(key []byte, _ bitcask.Item) bitcask.Step {
 		walked = append(walked, string(key))
 		return bitcask.Step{}
 	})
 	if err != nil {
 		return nil //nolint:nilerr // the store is closed, or still sorts its keys
 	}
-	lastSeen.Close()
+	snapshot.Close()
 	for _, expired := range []func(int64, int) ([][]byte, error){store.ExpiredKeys, store.ExpiredTimers} {
 		found, _ := expired(math.MaxInt64, math.MaxInt) // it fails as Walk does
 		for _, key := range found {

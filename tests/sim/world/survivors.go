@@ -206,7 +206,7 @@ func (d *disaster) salvage(s survivor) (f founding, err error) {
 	sure := func(c contents) contents {
 		keys := map[string]stored{}
 		for key, record := range c.keys {
-			if _, faultCounts := keyspace.ScopeOfMarker([]byte(key)); !faultCounts && !s.touched[key] && record.ExpireAt == 0 {
+			if _, isMarker := keyspace.ScopeOfMarker([]byte(key)); !isMarker && !s.touched[key] && record.ExpireAt == 0 {
 				keys[key] = stored{Hash: record.Hash, Kind: record.Kind}
 			}
 		}
