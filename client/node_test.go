@@ -297,7 +297,8 @@ func TestWaitingForAConnectionIsNotSent(t *testing.T) {
 	}
 }
 
-// waiting returns how many requests were sent and not answered, without the client's own requests.
+// waiting returns how many requests were sent and not answered, without those that the client sends
+// for itself.
 func (c *Client) waiting() int {
 	c.nodes.mu.Lock()
 	defer c.nodes.mu.Unlock()

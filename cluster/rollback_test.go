@@ -58,7 +58,7 @@ func TestMachineThatWasSetBackToAnEarlierReleaseLosesNoWrite(t *testing.T) {
 		restored, away := nodes[0], nodes[2]
 		c.finalize()
 		mark := restored.group.lastApplied()
-		clustertest.While(t, "n3 has saved no mark of n1", func() bool {
+		clustertest.While(t, "n3 has saved no watermark of n1", func() bool {
 			away.ClusterStatus(t.Context())
 			saved, err := datadir.ReadMarks(away.cfg.Host.Disk(), away.cfg.Dir)
 			return err != nil || saved.Of[restored.ID()].Compare(mark) < 0

@@ -111,7 +111,7 @@ func (s *stream) leave() error {
 
 // prepareResume comes before a stream ends with an error. If the client will open its watches
 // again, those that it could not resume exactly get a progress notification. After a failed
-// delivery, such a notice could make the client skip events.
+// delivery, such a notification could make the client skip events.
 func (s *stream) prepareResume(why error) {
 	if s.ctx.Err() != nil {
 		why = s.whyEnded()

@@ -204,7 +204,7 @@ func TestIdleClusterSavesNoWatermarks(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		busy := saved.Load()
 		if time.Sleep(30 * time.Second); busy == 0 || saved.Load() != busy {
-			r.t.Errorf("the marks were saved %d times under load, and %d times without", busy, saved.Load()-busy)
+			r.t.Errorf("the watermarks were saved %d times under load, and %d times without", busy, saved.Load()-busy)
 		}
 	})
 }

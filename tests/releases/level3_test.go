@@ -181,7 +181,7 @@ func (three *levelThree) wantWatermarks(t *testing.T, nodes []*node) {
 	for _, n := range nodes {
 		marks, err := datadir.ReadMarks(vfs.OS(), n.dir)
 		if want := three.Marks[filepath.Base(n.dir)]; err != nil || len(want) != len(nodes) || !maps.Equal(marks.Of, want) {
-			t.Errorf("%s has the marks %v, %v; want %v", n.dir, marks.Of, err, want)
+			t.Errorf("%s has the watermarks %v, %v; want %v", n.dir, marks.Of, err, want)
 		}
 	}
 }

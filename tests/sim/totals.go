@@ -124,7 +124,7 @@ func (t *totals) verdict() error {
 	case t.time == 0:
 		return errors.New("no run has ended")
 	case len(idle) > 0:
-		return fmt.Errorf("the simulation proves too little, because these checkers have hardly checked: %s", strings.Join(idle, "; "))
+		return fmt.Errorf("the simulation proves too little, because these checkers have checked too few cases: %s", strings.Join(idle, "; "))
 	case t.time >= enoughTime && len(never) > 0:
 		return fmt.Errorf("the simulation proves too little, because it has never reached: %s", strings.Join(never, "; "))
 	}

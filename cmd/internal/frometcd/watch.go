@@ -88,7 +88,7 @@ func (w *watch) receive(from int64) (c changes) {
 	case r.Canceled:
 		return changes{err: errors.New("the watch has ended: " + r.CancelReason)}
 	case len(r.Events) == 0 && !r.Created && r.Header.GetRevision() == from:
-		// Only this notice of progress counts. In older releases, one can overtake events.
+		// Only this progress notification counts. In older releases, one can overtake events.
 		return changes{through: from}
 	}
 	for _, e := range r.Events {

@@ -78,7 +78,7 @@ func (f *forwarder) awaitLong(ctx context.Context, hold wait.Hold, client wait.C
 	}
 }
 
-// askForEnd answers a request. After an error the clients find out for themselves.
+// askForEnd sends an endRequest. After an error the clients find out for themselves.
 func (f *forwarder) askForEnd(hold wait.Hold, q *endRequest) {
 	defer close(q.answered)
 	for running := true; ; {

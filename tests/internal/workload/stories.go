@@ -14,7 +14,8 @@ import (
 // A story is traffic that has a checker of its own, because its promise is about more than one
 // history of a few keys: events, leases and jobs.
 type story interface {
-	// drain checks what can be checked only while the cluster is whole and the clients pause.
+	// drain finishes the work, and checks what can be checked only while the cluster is whole and the
+	// clients pause.
 	drain(f *Traffic)
 	// verdict returns the violations, and one line for the report.
 	verdict() (violations []error, summary string)

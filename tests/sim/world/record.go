@@ -187,8 +187,8 @@ func (r *record) checks(j checker, excuse bool) bool {
 	return !excuse
 }
 
-// objects is checks for a case whose outcome is known, and reports whether the checker must object.
-// A good outcome needs no excuse, so it does not count as excused.
+// objects is like record.checks, for a case whose outcome is known, and reports whether the checker
+// must object. A good outcome needs no excuse, so it does not count as excused.
 func (r *record) objects(j checker, failed, excuse bool) bool {
 	return (failed || !excuse) && r.checks(j, excuse) && failed
 }

@@ -125,7 +125,7 @@ func (r *rollback) takeSnapshots() error {
 	}
 	r.stopAll(stopWriters)
 	r.forgetElections()
-	r.history.beginAnew(contents{index: math.MaxInt64}) // entries are made a second time, so only clients check
+	r.history.beginAnew(contents{index: math.MaxInt64}) // entries are made a second time, so only the clients' answers are checked
 	return nil
 }
 
