@@ -77,6 +77,7 @@ var keptSeeds = map[string]uint64{
 	"a closed watch stays in memory":                    861,
 	"slow disks delay the return of a job":              143922116024,
 	"a lost answer ends the hold of ONCE early":         5173,
+	"a job returns when the leading zone is cut off":    3333527668,
 }
 
 func TestSeedGivesTheSameTrace(t *testing.T) {

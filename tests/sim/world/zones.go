@@ -108,15 +108,33 @@ func cutPowerOfZone(m *machine) func() {
 }
 
 // isolateZone leaves the machines of a zone their connections to each other, and to clients.
+// If the zone has the majority, the other machines are the ones that lose their leader.
 func isolateZone(m *machine) func() {
+	hasMajority := m.zoneHasMajority()
 	return m.inZone(fault{}, func(in *machine) func() {
 		return in.toOthers(func(other *machine) func() {
 			if other.zone() == m.zone() {
 				return func() {}
 			}
-			return all(m.w.net.Cut(in.addr, other.addr), m.w.net.Cut(other.addr, in.addr))
+			heal := all(m.w.net.Cut(in.addr, other.addr), m.w.net.Cut(other.addr, in.addr))
+			if hasMajority {
+				return all(heal, other.markFailure())
+			}
+			return heal
 		})
 	})
+}
+
+// zoneHasMajority reports whether the machine's zone has most of the voters that the machine knows.
+func (m *machine) zoneHasMajority() bool {
+	var zone nodes
+	for _, other := range m.w.machines {
+		if other.zone() == m.zone() {
+			zone |= other.only()
+		}
+	}
+	votes, voters := m.votesOf(zone)
+	return votes > voters/2
 }
 
 // prefer names a zone, or none.
