@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/command"
@@ -98,4 +99,32 @@ func TestSortedSetCanBeTrimmedOnAFullDisk(t *testing.T) {
 	}
 	collectAll(t, p, r.store)
 	wantSoundTrees(t, r.store)
+}
+
+func TestKeyKeepsItsLeaseAndFlagsWhenALongBitmapReplacesIt(t *testing.T) {
+	const lastBit = 8 * command.DefaultMaxValueBytes // BITOP stores a shorter result as one record
+	for _, line := range []string{"RENAME new k", "COPY new k REPLACE", "BITOP OR k new"} {
+		for bit, oldBit := range []int{9, 999_999} { // the old value is one record, or in pieces
+			l := newLeaseLeader(t, time.Now)
+			mustAll(t, do(l.Proposer, put(string(keyspace.Level), "5")))
+			lease := l.grant(1e9)
+			l.ask("CONSUL WRITE lock k v 7 0 %s", lease)
+			l.ask("SETBIT k %d 1", oldBit)
+			l.ask("SETBIT new %d %d", lastBit, bit)
+
+			if reply := l.through(doLong, command.Caller{}, "%s", line); reply.IsErr() {
+				t.Fatal(line, reply)
+			}
+			if length, ones := l.ask("STRLEN k").Int(), l.ask("BITCOUNT k").Int(); length != lastBit/8+1 || ones != int64(bit) {
+				t.Errorf("%s: %d bytes with %d ones, want %d with %d", line, length, ones, lastBit/8+1, bit)
+			}
+			if flags := l.ask("CONSUL GET k").Elems()[1].Elems()[0].Elems()[4].Bytes(); string(flags) != "7" {
+				t.Errorf("%s: the flags are %s, want 7", line, flags)
+			}
+			l.ask("LEASE REVOKE %s", lease)
+			if l.ask("EXISTS k").Int() != 0 {
+				t.Errorf("%s: the key has outlived its lease", line)
+			}
+		}
+	}
 }

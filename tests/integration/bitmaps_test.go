@@ -145,3 +145,14 @@ func TestNoReaderSeesHalfOfAChangeToABitmap(t *testing.T) {
 		}
 	}
 }
+
+func TestImportedBitmapHasTheFlagsOfItsFile(t *testing.T) {
+	t.Parallel()
+	n, file := startWithAPI(t, 1, "--max-value-bytes=8MiB").Nodes[0], harness.TempDir(t)+"/keys.json"
+	conn := harness.DialRedis(t, n.Resp)
+	mustAll(t, conn, "CONSUL WRITE set flagged v 7 0 -", "SETBIT flagged 70000000 1", "SETBIT plain 70000000 1", "SETBIT deleted 70000000 1")
+	wantExit(t, n, 0, "exported 3 keys", "export", file)
+	mustAll(t, conn, "CONSUL WRITE set flagged v 9 0 - set plain v 9 0 -", "DEL deleted")
+	wantExit(t, n, 0, "imported 3 keys", "import", file)
+	wantExit(t, n, 0, "3 keys", "verify", file)
+}

@@ -222,19 +222,28 @@ func valueLimit(ctx context.Context, sdk *client.Client) (int, error) {
 // storePair writes a key, with its flags if the dump has flags.
 func (j *job) storePair(ctx context.Context, p pair, d *checkedDump) error {
 	args := []any{"SET", p.key, p.value}
-	if d.consul && len(p.key) <= maxFlaggedKeyBytes {
+	withFlags := d.consul && len(p.key) <= maxFlaggedKeyBytes
+	if withFlags {
 		args = []any{"CONSUL", "WRITE", "set", p.key, p.value, p.flags, 0, ""}
 	}
 	_, err := j.write(ctx, args...)
 	if d.inParts && redismove.MayFitAsBitmap(len(p.value), err) {
-		err = j.storeBitmap(ctx, p)
+		err = j.storeBitmap(ctx, p, withFlags)
 	}
 	return j.count(err, "not imported", p.key, len(p.value))
 }
 
 // storeBitmap writes an exported value that is too long for one command.
-func (j *job) storeBitmap(ctx context.Context, p pair) error {
-	if p.flags == 0 {
+func (j *job) storeBitmap(ctx context.Context, p pair, withFlags bool) error {
+	writesFlags := p.flags != 0
+	if withFlags && !writesFlags {
+		old, err := j.readWithFlags(ctx, []client.Entry{{Key: p.key}})
+		if err != nil && !isProblem(err) {
+			return err
+		}
+		writesFlags = err != nil || old[0].flags != 0 // the user may be allowed only to write
+	}
+	if !writesFlags {
 		return redismove.SetBitmap(ctx, j.sdk, p.key, string(p.value))
 	}
 	if _, err := j.write(ctx, "CONSUL", "WRITE", "set", p.key, "", p.flags, 0, ""); err != nil {

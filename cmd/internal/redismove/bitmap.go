@@ -23,7 +23,8 @@ func MayFitAsBitmap(valueBytes int, err error) bool {
 	return refusedWith(err, "ERR") && valueBytes > LeastBitmapBytes && valueBytes <= rdb.MaxStringBytes
 }
 
-// SetBitmap replaces a key of the cluster by a long string, in one step. The key loses its flags.
+// SetBitmap replaces a key of the cluster by a long string, in one step. The key keeps its flags,
+// unless the leader runs release 0.9 or earlier.
 func SetBitmap(ctx context.Context, sdk *client.Client, name, value string) error {
 	p := &pair{job: new(job), sdk: sdk, to: clusterServer(sdk)}
 	return repeated(ctx, func() error { return p.copyBitmap(ctx, &key{stored: name}, value) })
