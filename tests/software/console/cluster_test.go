@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/chromedp/chromedp/kb"
 
@@ -138,6 +139,22 @@ func TestNodeWithAnEmptyDiskIsNotCalledDown(t *testing.T) {
 	b.sees(".nodes", "Do not stop now")
 	if text := b.text("main"); strings.Contains(text, "Safe to stop") {
 		t.Errorf("the page contradicts itself: %s", text)
+	}
+}
+
+func TestRestoredNodeIsNotShownAsACandidate(t *testing.T) {
+	c := harness.StartCluster(t, 3)
+	own, restored := c.Leader(), c.Follower()
+	awaitLevel(t, own)
+	restored.Stop()
+	c.Others(own, restored)[0].Kill() // without a majority, the node cannot heal
+	harness.MustCLI(t, time.Minute, "cask", "mark-restored", restored.Data)
+	restored.Start()
+	b := openBrowser(t)
+	b.open(own, "/")
+	b.sees(card(restored)+" .tag", "quarantined")
+	if text := b.text(".verdict"); strings.Contains(text, "resume by themselves") {
+		t.Errorf("the page counts the node's vote: %s", text)
 	}
 }
 

@@ -41,7 +41,7 @@ func (m membersResult) WriteText(w io.Writer) error {
 		case n.MayStop:
 			mayStop = "yes"
 		}
-		t.row(n.ID, n.Vote, n.Role, applied, mayStop, cmp.Or(n.PeerAddr, "-"), cmp.Or(n.RespAddr, "-"), zoneOf(&n, m.Zones))
+		t.row(n.ID, n.Vote, roleOf(&n), applied, mayStop, cmp.Or(n.PeerAddr, "-"), cmp.Or(n.RespAddr, "-"), zoneOf(&n, m.Zones))
 	}
 	if !slices.ContainsFunc(m.Members.Members, func(n cluster.Status) bool { return n.Zone != "" }) {
 		t.dropLastAddress()

@@ -47,7 +47,11 @@ func (s statusResult) WriteText(w io.Writer) error {
 			t.row(n.ID, n.Role, "-", "-", "-", "-", "-", "-", cmp.Or(n.RespAddr, "-"))
 			continue
 		}
-		t.row(n.ID, n.Role, n.Term, n.Applied, n.Behind, contact(n.LastContactMS), n.Keys, cli.HumanSize(n.DiskBytes), cmp.Or(n.RespAddr, "-"))
+		role, term := roleOf(&n), fmt.Sprint(n.Term)
+		if role == roleQuarantined {
+			term = "-"
+		}
+		t.row(n.ID, role, term, n.Applied, n.Behind, contact(n.LastContactMS), n.Keys, cli.HumanSize(n.DiskBytes), cmp.Or(n.RespAddr, "-"))
 	}
 	if !slices.ContainsFunc(s.Nodes, func(n cluster.Status) bool { return n.Zone != "" || n.RoundTripMS >= farMS }) {
 		return t.print(w, notes)
@@ -57,6 +61,18 @@ func (s statusResult) WriteText(w io.Writer) error {
 	}
 	fmt.Fprintln(w)
 	return s.places().print(w, notes)
+}
+
+// roleQuarantined appears only in tables. JSON keeps the roles that programs know.
+const roleQuarantined cluster.Role = "quarantined"
+
+// roleOf returns the role that a table shows. A node that cannot use its data runs no Raft, and
+// reports itself as a candidate in term 0.
+func roleOf(n *cluster.Status) cluster.Role {
+	if n.Role == cluster.RoleCandidate && n.Term == 0 && n.Disk.Troubled() {
+		return roleQuarantined
+	}
+	return n.Role
 }
 
 // farMS is the round trip from which the status shows where the nodes stand, even without zones.

@@ -31,3 +31,24 @@ func TestTablesOfNodesFit80Columns(t *testing.T) {
 		}
 	}
 }
+
+func TestQuarantinedNodeIsNotShownAsACandidate(t *testing.T) {
+	nodes := []cluster.Status{
+		{ID: "n1", Vote: "voter", Role: cluster.RoleCandidate, Disk: &cluster.DiskState{Stage: cluster.StageWaiting}, Applied: 9},
+		{ID: "n2", Vote: "voter", Role: cluster.RoleCandidate, Disk: &cluster.DiskState{Stage: cluster.StageWaiting}, Term: 4},
+		{ID: "n3", Vote: "voter", Role: cluster.RoleCandidate, Disk: &cluster.DiskState{Stage: cluster.StageHealed}},
+	}
+	var out strings.Builder
+	if err := (statusResult{cluster.ClusterStatus{Nodes: nodes}}).WriteText(&out); err != nil {
+		t.Fatal(err)
+	}
+	if err := (membersResult{cluster.Members{Members: nodes}}).WriteText(&out); err != nil {
+		t.Fatal(err)
+	}
+	words := strings.Join(strings.Fields(out.String()), " ")
+	for _, want := range []string{"n1 quarantined - 9", "n1 voter quarantined 9 no", "n2 candidate 4", "n3 candidate 0"} {
+		if !strings.Contains(words, want) {
+			t.Errorf("%q is missing:\n%s", want, &out)
+		}
+	}
+}

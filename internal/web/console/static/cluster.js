@@ -103,6 +103,12 @@ export const isOld = () => state.failure !== null || state.latest !== null && no
 export const answers = (m) => m.role !== 'unreachable';
 
 /**
+ * Reports whether a member cannot use its data. It then runs no Raft, and does not vote.
+ * @param {Member} m
+ */
+export const isQuarantined = (m) => m.role === 'candidate' && m.term === 0 && m.disk !== undefined && m.disk.stage !== 'healed';
+
+/**
  * Reports whether a member could take part in the next write.
  * @param {Member} m
  */

@@ -2,7 +2,7 @@
 
 import { call, explain, json, rest, session, uncertain } from './api.js';
 import { decode, encode } from './bytes.js';
-import { answers, isFit, isOld, state, votersOf } from './cluster.js';
+import { answers, isQuarantined, isFit, isOld, state, votersOf } from './cluster.js';
 import { facts, fill, h, notice, openDialog, patch, sign } from './dom.js';
 import { clock, count, duration, latency, list, plural, sentence, size } from './format.js';
 import { reportOf, roleOf, stopAdvice, syncTime, toneOf, zoneOf } from './overview.js';
@@ -77,7 +77,7 @@ function describe(o, m) {
   const of = (use, unit) => (use.limit > 0 ? `${unit(use.used)} of ${unit(use.limit)}` : unit(use.used));
   return [
     answers(r) && panel('Log and data', [
-      ['Term', count(r.term)], ['Applied entry', count(r.applied)],
+      !isQuarantined(r) && ['Term', count(r.term)], ['Applied entry', count(r.applied)],
       answers(m) && o.cluster.writes && ['Behind the leader', plural(m.behind, 'entry', 'entries')],
       m.round_trip_ms !== undefined && ['Round trip to the leader', latency(m.round_trip_ms * 1000)],
       ['Keys', count(r.keys)], ['Data', size(r.disk_bytes)],

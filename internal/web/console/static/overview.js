@@ -1,7 +1,7 @@
 // The first page: the verdict, the nodes, and the last hour.
 
 import { newCharts } from './charts.js';
-import { answers, isFit, isOld, state } from './cluster.js';
+import { answers, isQuarantined, isFit, isOld, state } from './cluster.js';
 import { encode } from './bytes.js';
 import { facts, h, patch, sign, svg } from './dom.js';
 import { clock, count, latency, plural, sentence, size } from './format.js';
@@ -72,6 +72,7 @@ function tallyOf(findings) {
 /** @param {Member} m */
 export function roleOf(m) {
   if (!answers(m)) return 'does not answer';
+  if (isQuarantined(m)) return 'quarantined';
   return { voter: m.role, standby: 'standby', 'non-voter': 'read replica', 'not-a-member': 'not a member' }[m.vote];
 }
 
@@ -135,7 +136,7 @@ function card(o, m) {
     h('div', 'title', sign(toneOf(m)), h('h2', {}, m.id), h('span', `tag ${m.role}`, roleOf(m)), h('span', 'address', m.resp_addr)),
     h('div', from ? 'past' : '', answers(report) ? facts([
       m.zone !== undefined && ['Zone', zoneOf(o, m)],
-      ['Log', known ? lag : `at entry ${count(report.applied)}`],
+      ['Log', known && !isQuarantined(m) ? lag : `at entry ${count(report.applied)}`],
       m.round_trip_ms !== undefined && (m.zone !== undefined || m.round_trip_ms >= farMS) && ['To the leader', latency(m.round_trip_ms * 1000)],
       ['Sync time', v ? syncTime(v) : 'not reported'],
       ['Disk', v && v.disk_bytes.limit > 0 ? [meter(v.disk_bytes.used / v.disk_bytes.limit, isFull(m)), `${size(v.disk_bytes.limit - v.disk_bytes.used)} free`] : 'not reported'],

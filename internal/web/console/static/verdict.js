@@ -1,6 +1,6 @@
 // One sentence on the state of the cluster, and the next step.
 
-import { answers, isFit, votersOf } from './cluster.js';
+import { answers, isFit, isQuarantined, votersOf } from './cluster.js';
 import { duration, list, plural, sentence } from './format.js';
 
 /** @typedef {import('./cluster.js').Member} Member */
@@ -121,7 +121,8 @@ function withoutWrites(o) {
       next: 'Make room or delete keys. Writes then resume by themselves.',
     };
   }
-  if (since < electionMS) {
+  const voting = voters.filter((m) => answers(m) && !isQuarantined(m));
+  if (since < electionMS && voting.length >= cluster.quorum) {
     return {
       tone: 'warn', brief: 'Election', says: 'The nodes are electing a leader.',
       next: `${voters.length - silent.length} of ${voters.length} voters answer, which is enough. Writes resume by themselves, and no acknowledged write is lost.`,
