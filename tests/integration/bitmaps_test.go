@@ -156,3 +156,20 @@ func TestImportedBitmapHasTheFlagsOfItsFile(t *testing.T) {
 	wantExit(t, n, 0, "imported 3 keys", "import", file)
 	wantExit(t, n, 0, "3 keys", "verify", file)
 }
+
+func TestRefusedImportOfABitmapLeavesTheKeyAsItWas(t *testing.T) {
+	t.Parallel()
+	n, dir := startWithAPI(t, 1, "--max-value-bytes=8MiB").Nodes[0], harness.TempDir(t)
+	conn := harness.DialRedis(t, n.Resp)
+	if err := os.WriteFile(dir+"/password", []byte("secret"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	mustAll(t, conn, "CONSUL WRITE set flagged v 7 0 -", "SETBIT flagged 70000000 1", "SETBIT plain 70000000 1")
+	wantExit(t, n, 0, "exported 2 keys", "export", dir+"/keys.json")
+	mustAll(t, conn, "CONSUL WRITE set flagged old 9 0 - set plain old 9 0 -")
+	for _, rights := range []string{"%W~* +@all", "~* +@all -setbit"} {
+		mustAll(t, conn, "ACL SETUSER importer reset on >secret "+rights)
+		wantExit(t, n, 1, "NOPERM", "import", dir+"/keys.json", "--user", "importer", "--password-file", dir+"/password")
+		talk(t, conn, "GET flagged", "old", "GET plain", "old")
+	}
+}

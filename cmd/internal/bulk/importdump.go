@@ -235,17 +235,21 @@ func (j *job) storePair(ctx context.Context, p pair, d *checkedDump) error {
 
 // storeBitmap writes an exported value that is too long for one command.
 func (j *job) storeBitmap(ctx context.Context, p pair, withFlags bool) error {
-	writesFlags := p.flags != 0
-	if withFlags && !writesFlags {
-		old, err := j.readWithFlags(ctx, []client.Entry{{Key: p.key}})
-		if err != nil && !isProblem(err) {
-			return err
-		}
-		writesFlags = err != nil || old[0].flags != 0 // the user may be allowed only to write
+	// The atomic step comes first, so that a refusal leaves the old value.
+	if err := redismove.SetBitmap(ctx, j.sdk, p.key, string(p.value)); err != nil || !withFlags {
+		return err
 	}
-	if !writesFlags {
-		return redismove.SetBitmap(ctx, j.sdk, p.key, string(p.value))
+	var flags uint64 // assume none if the user may not read them
+	found, err := j.readWithFlags(ctx, []client.Entry{{Key: p.key}})
+	if err == nil {
+		flags = found[0].flags
+	} else if !isProblem(err) {
+		return err
 	}
+	if flags == p.flags {
+		return nil
+	}
+	// Flags change only together with a whole value.
 	if _, err := j.write(ctx, "CONSUL", "WRITE", "set", p.key, "", p.flags, 0, ""); err != nil {
 		return err
 	}
