@@ -7,17 +7,25 @@ import (
 )
 
 // lastWrites remembers which entry last wrote to a key. WATCH needs it for keys that don't exist,
-// because the engine has no version of them. Keys share places by their hash, so a busy key may
-// make a quiet one look changed. Only the proposer's goroutine uses it.
+// because the engine has no version of them. Keys share slots by their hash, so writes to two other
+// keys may make a quiet one look changed. Only the proposer's goroutine uses it.
 type lastWrites struct {
 	seed  maphash.Seed
-	since uint64   // index of an entry; nothing is known about older ones
-	last  []uint64 // the last entry for each hash of a key; nil until the first entry
+	since uint64      // index of an entry; nothing is known about older ones
+	last  []writeSlot // nil until the first entry
 }
 
-// historySize is the number of places, 8 bytes each. At 50,000 writes a second, and with 2 ms
-// between WATCH and EXEC, one in 650 transactions on an absent key fails without need.
-const historySize = 1 << 16
+// writeSlot tells the key that was written last from the other keys of its slot. Otherwise one busy
+// key would abort every transaction that watches one of the others.
+type writeSlot struct {
+	hash   uint64 // of the key that was written last
+	index  uint64 // the last entry that wrote that key
+	others uint64 // the last entry that wrote any other key
+}
+
+// historySize is the number of slots, 24 bytes each. At 50,000 writes a second, and with 2 ms
+// between WATCH and EXEC, one in 200,000 transactions on an absent key fails without need.
+const historySize = 1 << 15
 
 func newLastWrites(index uint64) lastWrites {
 	return lastWrites{seed: maphash.MakeSeed(), since: index}
@@ -39,11 +47,27 @@ func (h *lastWrites) note(e *entry) {
 
 func (h *lastWrites) noteKey(key string, index uint64) {
 	if h.last == nil {
-		h.last = make([]uint64, historySize)
+		h.last = make([]writeSlot, historySize)
 	}
-	h.last[maphash.String(h.seed, key)%historySize] = index
+	hash := maphash.String(h.seed, key)
+	slot := &h.last[hash%historySize]
+	if slot.hash != hash {
+		slot.hash, slot.others = hash, slot.index
+	}
+	slot.index = index
 }
 
 func (h *lastWrites) writtenSince(key []byte, index uint64) bool {
-	return index < h.since || h.last != nil && h.last[maphash.Bytes(h.seed, key)%historySize] > index
+	if index < h.since {
+		return true
+	}
+	if h.last == nil {
+		return false
+	}
+	hash := maphash.Bytes(h.seed, key)
+	slot := h.last[hash%historySize]
+	if slot.hash == hash {
+		return slot.index > index
+	}
+	return slot.others > index
 }
