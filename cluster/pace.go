@@ -204,7 +204,9 @@ func (p *pace) transferTime(v speeds) time.Duration {
 }
 
 // takeOverTime is how long a voter may need from the order to take over until it asks for votes. It
-// stores its term and its vote before that, with two syncs each.
+// stores its term and its vote before that, with two syncs each. The order itself may need a new
+// connection.
 func (p *pace) takeOverTime(v speeds, id string) time.Duration {
-	return p.heartbeat + p.slackFor(longestAnswer(v.of[id])*3/2)
+	const dialTrips = 4
+	return p.heartbeat + dialTrips*roundTrip(v.of[id]) + p.slackFor(longestAnswer(v.of[id])*3/2)
 }

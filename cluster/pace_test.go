@@ -147,3 +147,13 @@ func TestRenewalThatWaitedForASlowLeaderOutlastsASplitVote(t *testing.T) {
 		}
 	})
 }
+
+func TestTransferToADistantNodeHasTimeToDial(t *testing.T) {
+	p := pace{heartbeat: 500 * time.Millisecond}
+	v := speeds{of: map[string]peerTime{"near": {}, "far": {roundTrip: 80 * time.Millisecond}}}
+	for id, want := range map[string]time.Duration{"near": 500 * time.Millisecond, "far": 820 * time.Millisecond} {
+		if got := p.takeOverTime(v, id); got != want {
+			t.Errorf("%s has %s to take over, want %s", id, got, want)
+		}
+	}
+}
