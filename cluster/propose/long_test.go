@@ -145,8 +145,7 @@ func TestWatchSeesWritesBesideALongCommand(t *testing.T) {
 		var touched, quiet bool
 		l := beginPaused(p, nil, func(tx *Tx) {
 			touched = tx.WrittenSince([]byte("touched"), index)
-			// One quiet key may share its place in lastWrites with the touched one.
-			quiet = !tx.WrittenSince([]byte("quiet"), index) || !tx.WrittenSince([]byte("calm"), index)
+			quiet = !tx.WrittenSince([]byte("quiet"), index)
 			lines("SET own 1; DEL own")(tx)
 		})
 		must(t, offer(p, "SET touched 1; DEL touched"))
