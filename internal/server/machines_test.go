@@ -101,6 +101,7 @@ func withRack(t *testing.T, nodes int, change func(cfg *Config), test func(r *ra
 	if os.Getenv("RAFTCASK_SAMPLE") != "" && !slices.Contains(rackSample, name) {
 		t.Skip("not in rackSample; make test runs it")
 	}
+	outer := t // most tests report to this one
 	vtime.Test(t, func(t *testing.T) {
 		r := &rack{t: t, net: simnet.New(1)}
 		r.client = r.net.Start(netip.MustParseAddr("10.0.1.1"))
@@ -114,7 +115,7 @@ func withRack(t *testing.T, nodes int, change func(cfg *Config), test func(r *ra
 			r.client.Kill()
 			r.running.Wait()
 			time.Sleep(time.Hour) // for the timers of memberlist and raft
-			if t.Failed() {
+			if t.Failed() || outer.Failed() {
 				t.Log(r.log.String())
 			}
 		}()
