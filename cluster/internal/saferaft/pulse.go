@@ -63,7 +63,7 @@ func (t *Transport) sendHeartbeat(id raft.ServerID, target raft.ServerAddress, r
 	h := p.send(t.promptTime(), func(h *heartbeat) {
 		h.err = t.NetworkTransport.AppendEntries(id, target, req, &h.resp)
 		if h.err == nil {
-			t.timeouts.Note(time.Since(h.sent))
+			t.timeouts.noteHeartbeat(time.Since(h.sent))
 		}
 	})
 	if p.silence() < t.timeouts.extra() {

@@ -47,6 +47,14 @@ func (p *Timeouts) Note(delay time.Duration) {
 	p.longest[0] = max(p.longest[0], delay)
 }
 
+// noteHeartbeat records how long the answer to a heartbeat took. Whatever has delayed it may have
+// begun in the pause before the heartbeat. So the time beyond the round trip counts twice, up to the
+// length of that pause.
+func (p *Timeouts) noteHeartbeat(took time.Duration) {
+	waited, longestPause := max(took-p.roundTrip(), 0), p.usual/5
+	p.Note(took + min(waited, longestPause))
+}
+
 // Now returns how long to wait for a sign of life.
 func (p *Timeouts) Now() time.Duration {
 	p.mu.Lock()

@@ -36,6 +36,23 @@ func TestTimeoutsFollowTheDelays(t *testing.T) {
 	})
 }
 
+func TestLeaderOnALinkThatFillsWaitsLongerButADistantOneDoesNot(t *testing.T) {
+	const ms = time.Millisecond
+	for _, c := range []struct{ trip, took, want time.Duration }{
+		{0, heartbeatWait, 500 * ms},
+		{0, 110 * ms, 840 * ms}, // it has met the second half of a value that takes 210 ms
+		{110 * ms, 110 * ms, 500 * ms},
+		{300 * ms, 200 * ms, 800 * ms},
+	} {
+		p := NewTimeouts(500 * ms)
+		p.SetPace(0, c.trip)
+		p.noteHeartbeat(c.took)
+		if got := p.Now(); got != c.want {
+			t.Errorf("an answer after %s, with round trips of %s: %s, want %s", c.took, c.trip, got, c.want)
+		}
+	}
+}
+
 // TestLateAnswersKeepALeaderWithAnExtendedTimeout: while a busy follower is late, the transport
 // tells raft that the follower has answered, but not for longer than the leader's timeouts.
 func TestLateAnswersKeepALeaderWithAnExtendedTimeout(t *testing.T) {
