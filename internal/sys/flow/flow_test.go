@@ -51,6 +51,26 @@ func TestWindowOpensIfItsFirstAnswerComesAmongOthers(t *testing.T) {
 	}
 }
 
+func TestLargeValuesDoNotPileUpBeforeSmallWritesOnASlowLink(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		w := NewWindow(8 << 20)
+		send := func(took, usual time.Duration) int {
+			for end := time.Now().Add(2 * quietTime); time.Now().Before(end); {
+				time.Sleep(took)
+				w.Note(Flight{Bytes: 128 << 10, Alone: true, Took: took, Usual: usual})
+			}
+			return w.Bytes()
+		}
+		send(210*ms, ms)
+		if got := send(210*ms, 60*ms); got != LeastBytes {
+			t.Errorf("round trips wait behind the values, and the window has %d bytes", got)
+		}
+		if got := send(500*ms, 300*ms); got != 256<<10 {
+			t.Errorf("the route has become longer, and the window has %d bytes", got)
+		}
+	})
+}
+
 func TestQueueAtTheReceiverPutsNoBurstOnTheLink(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		const bytes = 64 << 10

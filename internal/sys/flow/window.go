@@ -99,10 +99,13 @@ func (w *Window) Note(f Flight) {
 
 // follow takes over the usual time. Our own bytes in a router's queue lengthen all round trips. If
 // that counted, the window would grow, and the queue with it. So a longer time counts only if the
-// way has been nearly empty for a while. It becomes so when the window has shrunk.
+// way has been nearly empty for a while. It becomes so when the window has shrunk,
+// unless single values fill it.
 func (w *Window) follow(f Flight) {
 	now := time.Now()
-	if !f.Alone && f.Bytes >= LeastBytes && w.Bytes() > LeastBytes {
+	crowded := !f.Alone && w.Bytes() > LeastBytes
+	filled := f.Took > max(usualTimes*f.Usual, Margin)+f.Queued
+	if f.Bytes >= LeastBytes && (crowded || filled) {
 		w.busyAt = now
 	}
 	quiet := now.Sub(w.busyAt) > quietTime
