@@ -54,18 +54,19 @@ func TestWindowOpensIfItsFirstAnswerComesAmongOthers(t *testing.T) {
 func TestLargeValuesDoNotPileUpBeforeSmallWritesOnASlowLink(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		w := NewWindow(8 << 20)
-		send := func(took, usual time.Duration) int {
-			for end := time.Now().Add(2 * quietTime); time.Now().Before(end); {
+		send := func(took, small, usual time.Duration) int {
+			for end := time.Now().Add(2*quietTime + time.Second); time.Now().Before(end); {
+				w.Note(Flight{Bytes: 100, Alone: true, Took: small, Usual: usual})
 				time.Sleep(took)
 				w.Note(Flight{Bytes: 128 << 10, Alone: true, Took: took, Usual: usual})
 			}
 			return w.Bytes()
 		}
-		send(210*ms, ms)
-		if got := send(210*ms, 60*ms); got != LeastBytes {
+		send(210*ms, ms, ms)
+		if got := send(210*ms, 5*ms, 60*ms); got != LeastBytes {
 			t.Errorf("round trips wait behind the values, and the window has %d bytes", got)
 		}
-		if got := send(500*ms, 300*ms); got != 256<<10 {
+		if got := send(250*ms, 50*ms, 50*ms); got != 128<<10 {
 			t.Errorf("the route has become longer, and the window has %d bytes", got)
 		}
 	})

@@ -24,6 +24,8 @@ const (
 
 	// quietTime is a little longer than nodes remember a slow round trip.
 	quietTime = 4 * time.Second
+	// jitter is how much longer than usual a message may take without having waited behind another.
+	jitter = 10 * time.Millisecond
 
 	// LeastBytes is the smallest window. Fewer bytes tell nothing about a bandwidth.
 	LeastBytes = 64 << 10
@@ -54,6 +56,7 @@ type Window struct {
 	bytes     atomic.Int64
 	perSecond atomic.Int64  // bytes, by the last flight that had LeastBytes; 0 before that
 	usual     time.Duration // see follow
+	quickAt   time.Time     // see follow
 	busyAt    time.Time     // see follow
 }
 
@@ -99,12 +102,17 @@ func (w *Window) Note(f Flight) {
 
 // follow takes over the usual time. Our own bytes in a router's queue lengthen all round trips. If
 // that counted, the window would grow, and the queue with it. So a longer time counts only if the
-// way has been nearly empty for a while. It becomes so when the window has shrunk,
-// unless single values fill it.
+// way has been nearly empty for a while. It becomes so when the window has shrunk.
+//
+// Single values may fill the way even then, and for ever. They count as a queue only while some
+// measurements are as short as before. Otherwise a longer route would never be noticed.
 func (w *Window) follow(f Flight) {
 	now := time.Now()
+	if min(f.Took, f.Usual) <= w.usual+jitter {
+		w.quickAt = now
+	}
 	crowded := !f.Alone && w.Bytes() > LeastBytes
-	filled := f.Took > max(usualTimes*f.Usual, Margin)+f.Queued
+	filled := f.Took > max(usualTimes*f.Usual, Margin)+f.Queued && now.Sub(w.quickAt) < quietTime
 	if f.Bytes >= LeastBytes && (crowded || filled) {
 		w.busyAt = now
 	}
