@@ -52,6 +52,7 @@ func (p *Timeouts) Note(delay time.Duration) {
 // length of that pause.
 func (p *Timeouts) noteHeartbeat(took time.Duration) {
 	waited, longestPause := max(took-p.roundTrip(), 0), p.usual/5
+	p.Note(took) // the sum may be too long to count
 	p.Note(took + min(waited, longestPause))
 }
 

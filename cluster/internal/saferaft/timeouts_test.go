@@ -43,6 +43,7 @@ func TestLeaderOnALinkThatFillsWaitsLongerButADistantOneDoesNot(t *testing.T) {
 		{0, 110 * ms, 840 * ms}, // it has met the second half of a value that takes 210 ms
 		{110 * ms, 110 * ms, 500 * ms},
 		{300 * ms, 200 * ms, 800 * ms},
+		{0, 1950 * ms, 2000 * ms},
 	} {
 		p := NewTimeouts(500 * ms)
 		p.SetPace(0, c.trip)
