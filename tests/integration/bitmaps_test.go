@@ -157,7 +157,7 @@ func TestImportedBitmapHasTheFlagsOfItsFile(t *testing.T) {
 	wantExit(t, n, 0, "3 keys", "verify", file)
 }
 
-func TestRefusedImportOfABitmapLeavesTheKeyAsItWas(t *testing.T) {
+func TestImportOfABitmapWithFewRightsDoesWhatItReports(t *testing.T) {
 	t.Parallel()
 	n, dir := startWithAPI(t, 1, "--max-value-bytes=8MiB").Nodes[0], harness.TempDir(t)
 	conn := harness.DialRedis(t, n.Resp)
@@ -167,9 +167,15 @@ func TestRefusedImportOfABitmapLeavesTheKeyAsItWas(t *testing.T) {
 	mustAll(t, conn, "CONSUL WRITE set flagged v 7 0 -", "SETBIT flagged 70000000 1", "SETBIT plain 70000000 1")
 	wantExit(t, n, 0, "exported 2 keys", "export", dir+"/keys.json")
 	mustAll(t, conn, "CONSUL WRITE set flagged old 9 0 - set plain old 9 0 -")
-	for _, rights := range []string{"%W~* +@all", "~* +@all -setbit"} {
+	importWith := func(rights string, exit int, says string) {
 		mustAll(t, conn, "ACL SETUSER importer reset on >secret "+rights)
-		wantExit(t, n, 1, "NOPERM", "import", dir+"/keys.json", "--user", "importer", "--password-file", dir+"/password")
+		wantExit(t, n, exit, says, "import", dir+"/keys.json", "--user", "importer", "--password-file", dir+"/password")
+	}
+	for _, rights := range []string{"%W~* +@all", "~* +@all -setbit"} {
+		importWith(rights, 1, "NOPERM")
 		talk(t, conn, "GET flagged", "old", "GET plain", "old")
 	}
+	importWith("~* +@all -consul|write", 1, "the value was replaced, but setting its flags failed")
+	importWith("~* +@all -consul|get", 0, "imported 2 keys")
+	wantExit(t, n, 0, "2 keys", "verify", dir+"/keys.json")
 }

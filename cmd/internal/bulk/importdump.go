@@ -239,19 +239,16 @@ func (j *job) storeBitmap(ctx context.Context, p pair, withFlags bool) error {
 	if err := redismove.SetBitmap(ctx, j.sdk, p.key, string(p.value)); err != nil || !withFlags {
 		return err
 	}
-	var flags uint64 // assume none if the user may not read them
 	found, err := j.readWithFlags(ctx, []client.Entry{{Key: p.key}})
-	if err == nil {
-		flags = found[0].flags
-	} else if !isProblem(err) {
+	if err != nil && !isProblem(err) {
 		return err
 	}
-	if flags == p.flags {
+	if err == nil && found[0].flags == p.flags { // flags that the user may not read may differ
 		return nil
 	}
 	// Flags change only together with a whole value.
 	if _, err := j.write(ctx, "CONSUL", "WRITE", "set", p.key, "", p.flags, 0, ""); err != nil {
-		return err
+		return fmt.Errorf("the value was replaced, but setting its flags failed: %w", err)
 	}
 	return redismove.FillBitmap(ctx, j.sdk, p.key, string(p.value))
 }
