@@ -70,6 +70,7 @@ func TestRecoverLetsAPersonChooseBetweenHistories(t *testing.T) {
 	second.WaitReady()
 	c.MustWrite("new", 2, second)
 	c.MustHave("new", 2, second, third)
+	c.WaitCaughtUp(second, time.Minute) // the leader may have answered its reads
 	second.Stop()
 	third.Stop()
 
