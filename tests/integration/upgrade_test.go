@@ -350,6 +350,10 @@ func TestRollingUpgradeFromRelease09(t *testing.T) {
 	upgradeAndGoBack(t, "0.9", 6)
 }
 
+func TestRollingUpgradeFromRelease010(t *testing.T) {
+	upgradeAndGoBack(t, "0.10", 7)
+}
+
 // TestUpgradeIsRolledBackWithoutPreparation: nobody sets a flag. Release 0.7 opens the data of
 // all nodes, and a backup that the new version has made.
 func TestUpgradeIsRolledBackWithoutPreparation(t *testing.T) {

@@ -33,6 +33,7 @@ import (
 //	limited         from release 0.7 on: a third cluster, of one node with little memory
 //	s3, key.txt     from release 0.8 on: an encrypted bucket that has all writes, and its key;
 //	                from release 0.9 on also a prefix that two clusters share
+//	delivering      from release 0.10 on: a node that was killed before it confirmed two jobs
 //	close, crash    embedded stores; the second was not closed
 //	stored.json     what was written to them
 
@@ -50,6 +51,7 @@ type stored struct {
 	LevelFive                 *levelFive  // nil before release 0.7
 	LevelSix                  *levelSix   // nil before release 0.8
 	Owners                    *owners     // nil before release 0.9
+	LevelSeven                *levelSeven // nil before release 0.10
 }
 
 // contents has a line for each key: the key, and a summary of the value and the expiry time.

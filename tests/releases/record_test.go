@@ -55,6 +55,7 @@ func TestRecord(t *testing.T) {
 	home, s := t.TempDir(), new(stored)
 	p.writeCluster(t, home, s)
 	s.storeOwners(t, p, home)
+	s.storeLevelSeven(t, p, home)
 	writeEmbedded(t, home, s)
 	text, err := json.MarshalIndent(s, "", " ")
 	must(t, errors.Join(err, os.WriteFile(filepath.Join(home, "stored.json"), text, 0o600)))

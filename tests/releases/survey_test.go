@@ -128,6 +128,9 @@ func (p program) surveyAnswers(t *testing.T, found, want offers) {
 	ask("cask salvage", backup, filepath.Join(home, "salvaged"))
 	ask("recover", dir)
 	ask("recover --yes", dir)
+	if p.accepts(t, "command\tcask mark-restored") {
+		ask("cask mark-restored", nodes[1].dir)
+	}
 }
 
 var fromRunningNodes = regexp.MustCompile(`^(route|metric|info|json\tcluster (status|members))\b`)
