@@ -7,6 +7,8 @@ import (
 	"errors"
 	"os"
 	"time"
+
+	"github.com/raftcask/raftcask/internal/sys/rawtcp"
 )
 
 // The input is kept in chunks of about the size of what came before, within these limits.
@@ -46,11 +48,12 @@ func (s *socket) readMore() error {
 	return err
 }
 
-// Read returns first what readMore has read.
+// Read returns first what readMore has read. After that it returns all input that has arrived,
+// because the commands of one Read share a commit.
 func (s *socket) Read(p []byte) (int, error) {
 	a := &s.ahead
 	if a.bytes == 0 {
-		return s.Conn.Read(p)
+		return rawtcp.ReadArrived(s.Conn, p)
 	}
 	n := copy(p, a.chunks[0])
 	freed := n

@@ -161,7 +161,7 @@ type simulatedConn struct {
 	closed atomic.Bool
 }
 
-// NetConn lets rawtcp.SendQueueOf ask the connection itself.
+// NetConn lets package rawtcp reach the connection itself.
 func (c *simulatedConn) NetConn() net.Conn { return c.Conn }
 
 func (c *simulatedConn) Close() error {

@@ -4,6 +4,7 @@ package rawtcp
 
 import (
 	"net"
+	"os"
 	"syscall"
 
 	"github.com/raftcask/raftcask/internal/sys/native"
@@ -14,6 +15,8 @@ type conn struct {
 	*net.TCPConn
 	raw syscall.RawConn
 	in  struct{ inlet *Inlet }
+
+	nonblocking bool // see nonblocker
 }
 
 func newConn(tcp *net.TCPConn, raw syscall.RawConn) *conn { return &conn{TCPConn: tcp, raw: raw} }
@@ -21,6 +24,9 @@ func newConn(tcp *net.TCPConn, raw syscall.RawConn) *conn { return &conn{TCPConn
 // Read first waits for input without taking it. Otherwise the kernel would move the input into p
 // before this goroutine wakes, and Intake.Await would find it nowhere.
 func (c *conn) Read(p []byte) (int, error) {
+	if c.nonblocking && !c.readable() {
+		return 0, os.ErrDeadlineExceeded
+	}
 	if inlet := c.in.inlet; inlet != nil && len(p) > 0 {
 		waited := false
 		_ = c.raw.Read(func(uintptr) (done bool) { // the read below meets the same error
@@ -34,4 +40,13 @@ func (c *conn) Read(p []byte) (int, error) {
 		})
 	}
 	return c.TCPConn.Read(p)
+}
+
+// SetNonblocking implements nonblocker.
+func (c *conn) SetNonblocking(on bool) { c.nonblocking = on }
+
+// readable reports whether a read would return at once.
+func (c *conn) readable() (ready bool) {
+	err := c.raw.Control(func(fd uintptr) { ready = native.Readable(int32(fd))[0] })
+	return ready || err != nil
 }
