@@ -119,7 +119,7 @@ var (
 var (
 	jobArrives     = newChecker("job arrives", redelivered)
 	leavesNoRecord = newChecker("delivery ends", redelivered)
-	jobComesOnce   = newChecker("job comes once", "Without a failure, no job comes twice.")
+	jobComesOnce   = newChecker("job comes once", "A job comes twice only after a failure, or if its worker disconnects.")
 )
 
 const redelivered = "With `--redeliver`, a popped job reaches a worker or returns to its queue."
