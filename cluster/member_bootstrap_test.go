@@ -621,6 +621,23 @@ func TestNodeThatIsNotTakenKnowsWhy(t *testing.T) {
 	})
 }
 
+// A leader that was frozen may refuse a node which its successor has accepted meanwhile.
+func TestMemberStaysReadyAfterADeposedLeaderRefusesIt(t *testing.T) {
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c, _, member, deposed := threeNodes(t, nil)
+		clustertest.While(t, "the member has not noted that it has joined", func() bool { return !member.identity.Get().Joined })
+		waits := &DiskState{Fault: datadir.Empty, Stage: StageWaiting}
+		if _, err := ask(t.Context(), deposed.send, member.ID(), refuseRequest{Reason: waits.String(), Disk: waits}); err != nil {
+			t.Fatal(err)
+		}
+		c.awaitReady(member)
+		if status := member.Status(t.Context()); status.Disk.Troubled() {
+			t.Errorf("the member reports a fault: %s", status.Problem)
+		}
+	})
+}
+
 // TestFirstNodeSaysThatItNeedsJoinNow: a node was started without --join, and others joined it.
 // Then it lost its disk, and its unit file started it again. It founded a second cluster, in which
 // clients did not find their keys. Before this was fixed, only the documentation warned of that.

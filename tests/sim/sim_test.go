@@ -78,6 +78,7 @@ var keptSeeds = map[string]uint64{
 	"slow disks delay the return of a job":              143922116024,
 	"a lost answer ends the hold of ONCE early":         5173,
 	"a job returns when the leading zone is cut off":    3333527668,
+	"a deposed leader's refusal keeps a member unready": 836194330065,
 }
 
 func TestSeedGivesTheSameTrace(t *testing.T) {
