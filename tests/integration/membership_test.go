@@ -206,6 +206,38 @@ func TestMachinesAreReplacedOneByOne(t *testing.T) {
 	c.MustHave("k", 20, c.Nodes...)
 }
 
+func TestRecoverShowsWhetherABackupIsNewerThanTheSurvivor(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3)
+	leader := c.Leader()
+	outdated, backup := c.Others(leader)[0], filepath.Join(c.Dir, "backup")
+	c.MustWrite("old", 3, c.Nodes...)
+	outdated.Kill()
+	c.MustWrite("new", 20, leader)
+	backUp(t, backup, leader.Resp)
+	for _, n := range c.Others(outdated) {
+		n.Kill() // so the last entries are not known to be committed
+	}
+	moment := func(args ...string) (revision int, at string) {
+		t.Helper()
+		said := harness.RunCLI(t, time.Minute, args...).String()
+		_, line, _ := strings.Cut(said, "\nmoment ")
+		if _, err := fmt.Sscanf(line, " revision %d at %s", &revision, &at); err != nil {
+			t.Fatalf("%v: %s", err, said)
+		}
+		return revision, at
+	}
+	backedUp, backedUpAt := moment("inspect", backup)
+	if revision, at := moment("recover", leader.Data); revision < backedUp || at < backedUpAt {
+		t.Errorf("the leader has revision %d at %s, and its backup %d at %s", revision, at, backedUp, backedUpAt)
+	}
+	revision, at := moment("recover", outdated.Data)
+	if revision >= backedUp || at >= backedUpAt {
+		t.Errorf("the node that was down has revision %d at %s, and the backup %d at %s", revision, at, backedUp, backedUpAt)
+	}
+	mustSay(t, 0, fmt.Sprintf("a revision above %d, restore that backup instead", revision), "recover", outdated.Data)
+}
+
 // TestRecoverAfterTwoOfThreeAreLost makes the survivor a new cluster, as an operator would.
 func TestRecoverAfterTwoOfThreeAreLost(t *testing.T) {
 	t.Parallel()

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/cmd/internal/backup"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/paths"
 	"github.com/raftcask/raftcask/internal/sys/lastbackup"
@@ -62,7 +63,7 @@ func lastWrite(s *bitcask.Store) (string, error) {
 	if ms <= 0 {
 		return "", nil
 	}
-	correction, err := clockCorrection(s)
+	correction, err := backup.ClockCorrection(s)
 	return time.UnixMilli(ms + correction).UTC().Format(time.RFC3339), err
 }
 

@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/cmd/internal/backup"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
-	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
@@ -206,7 +206,7 @@ func (d *dumper) live(cmd *cobra.Command, o *options, dir string) error {
 		return err
 	}
 	defer func() { _ = s.Close() }() // the store was only read
-	correction, err := clockCorrection(s)
+	correction, err := backup.ClockCorrection(s)
 	if err != nil {
 		return err
 	}
@@ -245,16 +245,6 @@ func (d *dumper) liveKey(rule keyspace.Rule, r liveRecord) error {
 	}
 	_, err := fmt.Fprintln(d.out, name, what)
 	return err
-}
-
-// clockCorrection returns how far the time of day is ahead of the cluster's clock, in ms.
-func clockCorrection(s *bitcask.Store) (int64, error) {
-	value, err := s.Get(command.ClockKey)
-	if errors.Is(err, bitcask.ErrNotFound) {
-		return 0, nil
-	}
-	ms, _ := command.ParseInt(value) // 0 if an embedded store uses this key for something else
-	return ms, err
 }
 
 func newDigest() *cobra.Command {

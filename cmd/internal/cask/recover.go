@@ -32,6 +32,10 @@ survived, on this machine (copies will do); their processes must be stopped. The
 directory with the newest log becomes the new cluster. Every byte of it is checked
 first. Without --yes the command only says what it would do, and what may be lost.
 
+A node that was down or lagging can be older than your last backup. So compare the
+revision that this command shows with the last one that "raftcask inspect BACKUP" shows.
+If the backup is newer, use "raftcask restore" instead.
+
 After an unnoticed rollback, the directories may have two histories. The command then
 shows what each would lose, changes nothing, and exits with 1. Choose one by naming only
 its directories.
@@ -95,6 +99,7 @@ type recoveryResult struct {
 	Done         bool                `json:"done"`
 	NewClusterID string              `json:"new_cluster_id,omitempty"`
 	Chosen       *datadir.Recovery   `json:"chosen"`
+	Moment       backup.Moment       `json:"moment"` // the last entry of Chosen
 	Others       []*datadir.Recovery `json:"others"`
 	Lost         []string            `json:"lost"` // voters whose directories were not given
 }
@@ -135,7 +140,13 @@ func planRecovery(ctx context.Context, dirs []string) (*recoveryResult, error) {
 	if voters := len(r.Chosen.Voters); survivors > voters/2 && !r.Chosen.Interrupted {
 		return nil, fmt.Errorf("recover: %d of the %d voters are here, which is a majority: start them, and nothing is lost; a recovery would lose data for nothing", survivors, voters)
 	}
-	return r, refuseDamage(ctx, r.Chosen.Dir)
+	if err := refuseDamage(ctx, r.Chosen.Dir); err != nil {
+		return nil, err
+	}
+	return r, withStore(ctx, r.Chosen.Dir, func(s *bitcask.Store) (err error) {
+		r.Moment, err = backup.MomentOf(s, r.Chosen.Last)
+		return err
+	})
 }
 
 // countVoters looks for the voters of the first directory among all. It returns how many of them
@@ -196,6 +207,16 @@ func damageAdvice(dir string) string {
 		"Otherwise \"raftcask recover --backup SAVED NEW-DIR\" makes a cluster of the copy, which has later writes", dir)
 }
 
+// compareAdvice says how to find out whether a backup is newer than a directory. Revisions decide
+// that, except among entries that may not be committed: a later leader may have replaced those.
+func compareAdvice(c *datadir.Recovery) string {
+	advice := fmt.Sprintf(`Compare with your newest backup: if "raftcask inspect BACKUP" shows a revision above %d, restore that backup instead.`, c.Last)
+	if c.Last > c.Applied {
+		advice += fmt.Sprintf(" Do so too if it shows a revision above %d with a later time.", c.Applied)
+	}
+	return advice
+}
+
 func (r *recoveryResult) WriteText(w io.Writer) error {
 	c := r.Chosen
 	var b strings.Builder
@@ -207,6 +228,7 @@ func (r *recoveryResult) WriteText(w io.Writer) error {
 	}
 	say("")
 	say("node %s of cluster %s, voters %s", c.NodeID, c.ClusterID, strings.Join(c.Voters, ", "))
+	say("moment    %s", r.Moment)
 	say("log       entries %d to %d (term %d), snapshot at %d, Raft's term %d", c.First, c.Last, c.LastTerm, c.Snapshot, c.Term)
 	say("applied   entry %d (term %d), %s", c.Applied, c.AppliedTerm, cli.Counted(c.Keys, "key"))
 	for _, o := range r.Others {
@@ -234,6 +256,7 @@ func (r *recoveryResult) WriteText(w io.Writer) error {
 		say("%s", backup.StartAdvice(c))
 	} else {
 		say("Nothing was changed. Next:")
+		say("- %s", compareAdvice(c))
 		if len(r.Lost) > 0 {
 			say("- If the directory of %s survived after all, copy it here and name it too: it may have later writes.", strings.Join(r.Lost, " or "))
 		}
