@@ -124,3 +124,27 @@ func TestEntriesThatALargeAppendLeavesOnAFullDiskAreDurable(t *testing.T) {
 		}
 	}
 }
+
+func TestOverwritesOnASlowerDiskBeginFewerSegments(t *testing.T) {
+	rotations := func(syncTime time.Duration) (n int) {
+		vtime.Test(t, func(t *testing.T) {
+			opts := replicatedOptions(simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
+				if op.Kind == simdisk.OpSync && strings.HasSuffix(op.Name, ".seg") {
+					time.Sleep(syncTime)
+				}
+				return nil
+			}))
+			opts.SegmentBytes = 256 << 10
+			opts.Merge.Disabled = false
+			s := mustOpen(t, opts)
+			for index := range uint64(70) {
+				commit(t, s, dataEntry(index+1, 1, 1, "key", strings.Repeat("v", 1000)))
+			}
+			n = s.Stats().Segments - 1
+		})
+		return n
+	}
+	if fast, slower := rotations(0), rotations(60*time.Millisecond); fast < 3 || slower != 0 {
+		t.Errorf("%d segments begin on a fast disk, and %d with syncs of 60 ms", fast, slower)
+	}
+}
