@@ -27,8 +27,8 @@ const (
 	maxSkipped = 64 << 20
 	// ArgOverhead is what an argument costs beside its bytes: the slice that points at them.
 	ArgOverhead = 24
-	// An argument of directBytes or more that has not arrived completely is read into memory of its
-	// own, instead of the read buffer.
+	// An argument of directBytes or more that has not arrived completely is gathered in memory of
+	// its own, instead of the read buffer.
 	directBytes = 7 << 10
 	// directStep is the first allocation for such an argument. The memory doubles as the bytes
 	// arrive, so a client that only announces a long argument takes little memory.
@@ -72,6 +72,8 @@ type Parser struct {
 	full  bool
 	quiet int // consecutive reads that used little of the buffer
 
+	readsDirect bool // the last Space is a part of direct, and not of buf
+
 	left    int    // arguments that are still to come; 0 between commands
 	bulk    int    // length of the argument in progress, -1 before its header was read
 	direct  []byte // what has arrived of this argument and its CRLF; nil if the argument goes through buf
@@ -101,7 +103,10 @@ func (p *Parser) Unread() []byte { return p.buf[p.r:p.w] }
 
 // Space returns where the next read goes. It is never empty.
 func (p *Parser) Space() []byte {
-	if p.direct != nil {
+	// The end of an argument goes through the buffer. Otherwise a read would stop there, and its
+	// command could share no commit with those that follow.
+	p.readsDirect = p.direct != nil && p.r == p.w && p.missing() >= len(p.buf)
+	if p.readsDirect {
 		p.growDirect()
 		return p.direct[len(p.direct):cap(p.direct)]
 	}
@@ -118,6 +123,9 @@ func (p *Parser) Space() []byte {
 	p.full = false
 	return p.buf[p.w:]
 }
+
+// missing returns how many bytes p.direct still lacks.
+func (p *Parser) missing() int { return p.bulk + 2 - len(p.direct) }
 
 // growDirect makes room for more of an argument that is read directly.
 func (p *Parser) growDirect() {
@@ -139,7 +147,7 @@ const quietReads = 64
 
 // Filled tells the parser that n bytes were read into Space.
 func (p *Parser) Filled(n int) {
-	if p.direct != nil {
+	if p.readsDirect {
 		p.direct = p.direct[:len(p.direct)+n]
 		return
 	}
@@ -392,7 +400,13 @@ func (p *Parser) payload() (done bool, err error) {
 }
 
 func (p *Parser) finishDirect() (done bool, err error) {
-	if len(p.direct) < p.bulk+2 {
+	for p.r < p.w && p.missing() > 0 {
+		p.growDirect()
+		n := min(p.w-p.r, p.missing(), cap(p.direct)-len(p.direct))
+		p.direct = append(p.direct, p.buf[p.r:p.r+n]...)
+		p.r += n
+	}
+	if p.missing() > 0 {
 		return false, nil
 	}
 	if !bytes.Equal(p.direct[p.bulk:], crlf) {
