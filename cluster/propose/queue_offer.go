@@ -74,9 +74,10 @@ func (p *Proposer) Offer(ctx context.Context, o Proposal) []error {
 		}
 		return SameError(o.N, err)
 	}
-	if p.fill.arrive() && p.idle.Load() || o.Renews && p.slack() > 0 { // see renewalJoinsLocked
+	if p.fill.arrive() && p.idle.Load() || o.Renews && p.slack() > 0 { // see renewalsPassLocked
 		p.wake.Notify()
 	}
+	wait.NoteQueued(ctx)
 	select {
 	case <-r.done:
 	case <-ctx.Done():

@@ -33,6 +33,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 const (
@@ -199,12 +200,12 @@ func (b *blocked) freshen() *command.Reply {
 
 // round looks at the keys, makes an attempt if that is worth it, and otherwise sleeps.
 func (b *blocked) round() *command.Reply {
-	status := b.c.d.waiting.look(&b.waiter)
+	b.c.d.waiting.look(&b.waiter)
 	after := b.feed.Applied() // before the data is read, so that the sleep misses no change
 	var reply *command.Reply
 	if b.takes() {
 		var again bool
-		if reply, again = b.take(status, after); again {
+		if reply, again = b.take(after); again {
 			return reply
 		}
 	} else {
@@ -214,7 +215,7 @@ func (b *blocked) round() *command.Reply {
 		return reply
 	}
 	b.state = waiting
-	return b.sleep(after, status.watches)
+	return b.sleep(after, b.c.d.waiting.watches(&b.waiter))
 }
 
 // poll is round for a backend without a feed.
@@ -230,24 +231,25 @@ func (b *blocked) poll() *command.Reply {
 
 // take makes an attempt if this node's data has something for the waiter. If again is true, the
 // waiter must not sleep before its next round.
-func (b *blocked) take(s status, after uint64) (reply *command.Reply, again bool) {
+func (b *blocked) take(after uint64) (reply *command.Reply, again bool) {
 	queues, pushed := &b.c.d.waiting, b.pushed
 	b.pushed = false
 	supplies, fails := b.probe()
-	if s.behind && len(supplies) > 0 && supplies[0].calls <= inOrder { // they may be gone already
-		return b.freshen(), true
-	}
-	from, mine := queues.turn(&b.waiter, supplies, b.state != waiting)
+	next, from := queues.decide(&b.waiter, supplies, b.state != waiting)
 	switch {
-	case fails || mine && (!pushed || from.calls > inOrder):
+	case fails:
 		reply = b.attempt()
-	case mine:
+	case next == stepCatchUp:
+		return b.freshen(), true
+	case next == stepLead && pushed && from.calls <= fewJobs:
 		reply = b.race(from)
+	case next != stepWait:
+		reply = b.attempt()
 	}
 	if reply != nil || b.state != arrived {
 		return reply, false
 	}
-	if s.watches && !b.watchedEarly {
+	if !b.watchedEarly && queues.watches(&b.waiter) {
 		return b.freshenOrWake(after), true
 	}
 	return b.freshen(), true
@@ -282,23 +284,6 @@ func (b *blocked) probe() (supplies []supply, fails bool) {
 	return supplies, reply.IsErr()
 }
 
-// race is attempt for a waiter that competes with those of other nodes; see waitQueues.delay.
-func (b *blocked) race(from supply) (reply *command.Reply) {
-	queues, name, left := &b.c.d.waiting, b.waiter.names[from.key], true
-	if delay := queues.delay(name, from.revision); delay > 0 {
-		if refused := b.pause(delay); refused != nil {
-			return refused
-		}
-		supplies, fails := b.probe()
-		left = fails || len(supplies) > 0
-	}
-	if left {
-		reply = b.attempt()
-	}
-	queues.raced(name, reply != nil)
-	return reply
-}
-
 // attempt runs the command, and repeats it after a refusal that may pass.
 func (b *blocked) attempt() *command.Reply {
 	queues := &b.c.d.waiting
@@ -308,14 +293,14 @@ func (b *blocked) attempt() *command.Reply {
 				return refused
 			}
 		}
-		if end := queues.setTrying(&b.waiter, true); end != nil {
+		if end := queues.beginAttempt(&b.waiter); end != nil {
 			return end
 		}
 		reply := b.try()
 		if !isNil(&reply) && !b.outlasts(&reply) {
 			return &reply
 		}
-		queues.setTrying(&b.waiter, false)
+		queues.failAttempt(&b.waiter)
 		if isNil(&reply) {
 			b.outage.End()
 			return nil
@@ -385,8 +370,9 @@ func (b *blocked) run(call command.Call) command.Reply {
 		}
 		c.Look()
 	}
+	ctx := wait.WithQueued(c.ctx, func() { c.d.waiting.noteQueued(&b.waiter) })
 	attempt := func() []command.Reply {
-		return c.submit(calls, func() []command.Reply { return c.runCalls(c.ctx, calls, b.r.checked, b.mode) })
+		return c.submit(calls, func() []command.Reply { return c.runCalls(ctx, calls, b.r.checked, b.mode) })
 	}
 	c.arrive(time.Now(), calls, b.mode)
 	replies := attempt()

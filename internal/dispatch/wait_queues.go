@@ -1,25 +1,32 @@
 package dispatch
 
 // This file keeps the waiting commands of one node in order. wait_block.go has what each does.
+//
+// The oldest waiter should get the first job, and no waiter should wait for another one's commit.
+// So a waiter keeps the turn only until its attempt is queued for the log (wait.NoteQueued). The next
+// one's attempt then follows it, often in the same entry. Two rules hold:
+//
+//   - Only the waiter that has the turn must watch the feed. So a push wakes few waiters, however
+//     many there are. A waiter is notified when another one passes it the turn.
+//   - It makes an attempt only if the key has more than the queued attempts will take. If it holds
+//     back for these, it is notified when one of them ends.
 
 import (
 	"container/list"
 	"hash/maphash"
-	"math/rand/v2"
+	"slices"
 	"sync"
-	"time"
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/feed"
 )
 
-// waitQueues has, for each key, the commands that wait to take something from it, oldest first. Only the
-// first one in a queue watches the feed, so a push wakes one waiter, however many there are. A
-// waiter that leaves wakes the next one.
+// waitQueues has a queue for each key from which commands wait to take something.
 type waitQueues struct {
-	mu      sync.Mutex // guards the fields below, and those of each waiter
-	byName  map[queueName]*list.List
+	mu      sync.Mutex // guards the fields below, and those of each queue and waiter
+	byName  map[queueName]*waitQueue
 	waiters map[*Client]*waiter
+	joined  uint64 // counts all waiters so far
 	// contested counts, by the hash of a queue's name, for how many more pops this node assumes that
 	// other nodes have waiters too. It outlives a queue, which ends whenever a lone worker is busy.
 	contested [256]uint8
@@ -28,20 +35,39 @@ type waitQueues struct {
 
 type queueName struct{ key, queue string }
 
+type waitQueue struct {
+	waiters list.List     // oldest first
+	turn    *list.Element // the oldest waiter without a queued attempt, or nil
+	queued  int           // counts the waiters with one
+	// outdated is the newest revision of the key from which a waiter has taken something, or 0. A
+	// follower may still show it after the leader's answer.
+	outdated uint64
+}
+
 // waiter is a command in its queues. A command that only reads stands in none.
 type waiter struct {
 	client    *Client
 	quick     bool     // the client is Quick
 	keys      [][]byte // as they are stored
 	names     []queueName
-	positions []*list.Element // one for each name
+	positions []position // one for each name
+	number    uint64     // older waiters have lower ones
 
-	notified bool           // it should look at its keys again
-	behind   bool           // the waiter before it has just taken something
-	called   bool           // there is enough for it, although it is not first
-	trying   bool           // its attempt is under way
-	end      *command.Reply // set by somebody else, to end the wait
+	notified  bool           // it should look at its keys again
+	holdsBack bool           // it has left a supply to queued attempts
+	trying    bool           // its attempt is under way
+	queued    bool           // that attempt is queued for the log
+	from      supply         // what its last attempt was made for
+	end       *command.Reply // set by somebody else, to end the wait
 }
+
+// position is where a waiter stands in one queue.
+type position struct {
+	queue *waitQueue
+	at    *list.Element
+}
+
+func (p position) hasTurn() bool { return p.queue.turn == p.at }
 
 // supply is what a key has for waiters, by this node's own data.
 type supply struct {
@@ -54,14 +80,22 @@ func (qs *waitQueues) join(w *waiter) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	if qs.waiters == nil {
-		qs.byName, qs.waiters, qs.seed = map[queueName]*list.List{}, map[*Client]*waiter{}, maphash.MakeSeed()
+		qs.byName, qs.waiters, qs.seed = map[queueName]*waitQueue{}, map[*Client]*waiter{}, maphash.MakeSeed()
 	}
 	qs.waiters[w.client] = w
+	qs.joined++
+	w.number = qs.joined
 	for _, name := range w.names {
-		if qs.byName[name] == nil {
-			qs.byName[name] = list.New()
+		q := qs.byName[name]
+		if q == nil {
+			q = &waitQueue{}
+			qs.byName[name] = q
 		}
-		w.positions = append(w.positions, qs.byName[name].PushBack(w))
+		at := q.waiters.PushBack(w)
+		if q.turn == nil {
+			q.turn = at
+		}
+		w.positions = append(w.positions, position{q, at})
 	}
 }
 
@@ -69,20 +103,45 @@ func (qs *waitQueues) leave(w *waiter) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	delete(qs.waiters, w.client)
-	for i, name := range w.names {
-		queue, first := qs.byName[name], w.positions[i].Prev() == nil
-		if queue.Remove(w.positions[i]); queue.Len() == 0 {
-			delete(qs.byName, name)
-		} else if first {
-			next := waiterAt(queue.Front())
-			next.behind = next.behind || w.trying
+	for i, p := range w.positions {
+		q := p.queue
+		if w.trying && w.from.key == i {
+			q.outdated = max(q.outdated, w.from.revision)
+		}
+		if w.queued {
+			q.endAttemptLocked()
+		}
+		if p.hasTurn() {
+			q.passTurnLocked()
+		}
+		q.waiters.Remove(p.at)
+		if q.waiters.Len() == 0 {
+			delete(qs.byName, w.names[i])
+		}
+	}
+	w.trying = false
+}
+
+// passTurnLocked gives the turn to the next waiter without a queued attempt.
+func (q *waitQueue) passTurnLocked() {
+	for q.turn = q.turn.Next(); q.turn != nil; q.turn = q.turn.Next() {
+		if next := waiterAt(q.turn); !next.queued {
 			next.notifyLocked()
+			return
 		}
 	}
 }
 
-func waiterAt(position *list.Element) *waiter {
-	return position.Value.(*waiter) //nolint:errcheck,forcetypeassert // waitQueues hold nothing else
+// endAttemptLocked notes that a queued attempt has ended.
+func (q *waitQueue) endAttemptLocked() {
+	q.queued--
+	if q.turn != nil && waiterAt(q.turn).holdsBack {
+		waiterAt(q.turn).notifyLocked()
+	}
+}
+
+func waiterAt(at *list.Element) *waiter {
+	return at.Value.(*waiter) //nolint:errcheck,forcetypeassert // waitQueues hold nothing else
 }
 
 func (w *waiter) notifyLocked() {
@@ -90,22 +149,18 @@ func (w *waiter) notifyLocked() {
 	w.client.Wake()
 }
 
-// status is what a waiter needs to know before it looks at its keys.
-type status struct {
-	watches bool // it is first in a queue, or stands in none
-	behind  bool
-}
-
-// look returns a waiter's status, which holds until the waiter is notified again.
-func (qs *waitQueues) look(w *waiter) status {
+// look notes that a waiter is about to look at its keys.
+func (qs *waitQueues) look(w *waiter) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	s := status{watches: len(w.positions) == 0, behind: w.behind}
-	for _, position := range w.positions {
-		s.watches = s.watches || position.Prev() == nil
-	}
-	w.notified, w.behind = false, false
-	return s
+	w.notified = false
+}
+
+// watches reports whether a waiter must watch the feed.
+func (qs *waitQueues) watches(w *waiter) bool {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	return len(w.positions) == 0 || slices.ContainsFunc(w.positions, position.hasTurn)
 }
 
 // news returns whether a waiter was notified since look, and the reply if its wait was ended.
@@ -115,46 +170,88 @@ func (qs *waitQueues) news(w *waiter) (notified bool, end *command.Reply) {
 	return w.notified, w.end
 }
 
-// inOrder is up to how many members are handed out one after the other, so that the oldest waiter
-// gets the first. That takes a log entry for each. If there are more, the waiters try together.
-const inOrder = 8
+// step is what a waiter does after a look at its keys.
+type step uint8
 
-// turn returns the supply from which a waiter may try to take, if that leaves enough for the
-// waiters before it.
-func (qs *waitQueues) turn(w *waiter, supplies []supply, newcomer bool) (supply, bool) {
+const (
+	stepWait    step = iota // there is nothing for this waiter
+	stepCatchUp             // this node's data is too old to tell
+	stepLead                // make an attempt; no other one is queued
+	stepFollow              // make an attempt, beside those of other waiters
+)
+
+// decide returns a waiter's next step, and the supply that an attempt is for. A newcomer needs no
+// turn if there is enough for all.
+func (qs *waitQueues) decide(w *waiter, supplies []supply, newcomer bool) (step, supply) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	called := w.called
-	w.called = false
+	w.holdsBack = false
+	holdsBack := false
 	for _, s := range supplies {
-		position := w.positions[s.key]
-		if position.Prev() == nil && s.calls > inOrder {
-			callLocked(position.Next(), s.calls-1)
+		p := w.positions[s.key]
+		q := p.queue
+		switch {
+		case newcomer && s.calls >= q.waiters.Len():
+		case !p.hasTurn():
+			continue
+		case s.calls <= q.queued:
+			holdsBack = true
+			continue
+		case q.outdated != 0 && s.revision <= q.outdated:
+			q.outdated = 0
+			return stepCatchUp, s
 		}
-		if position.Prev() == nil || called || newcomer && s.calls >= qs.byName[w.names[s.key]].Len() {
-			return s, true
+		w.from = s
+		if q.queued > 0 {
+			return stepFollow, s
 		}
+		return stepLead, s
 	}
-	return supply{}, false
+	w.holdsBack = holdsBack
+	return stepWait, supply{}
 }
 
-// callLocked lets up to n waiters try, from a place on.
-func callLocked(position *list.Element, n int) {
-	for ; position != nil && n > 0; position, n = position.Next(), n-1 {
-		if w := waiterAt(position); !w.called && !w.trying {
-			w.called = true
-			w.notifyLocked()
-		}
-	}
-}
-
-// setTrying marks the beginning or the end of an attempt. It returns the reply if the wait was
-// ended; then no attempt may begin.
-func (qs *waitQueues) setTrying(w *waiter, trying bool) *command.Reply {
+// beginAttempt returns the reply if the wait was ended. Then no attempt may begin.
+func (qs *waitQueues) beginAttempt(w *waiter) *command.Reply {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	w.trying = trying && w.end == nil
+	w.trying = w.end == nil
 	return w.end
+}
+
+// noteQueued passes a waiter's turns on, because later attempts now follow its own.
+func (qs *waitQueues) noteQueued(w *waiter) {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	if !w.trying || w.queued {
+		return
+	}
+	w.queued = true
+	for _, p := range w.positions {
+		p.queue.queued++
+		if p.hasTurn() {
+			p.queue.passTurnLocked()
+		}
+	}
+}
+
+// failAttempt notes that an attempt has taken nothing. The waiter takes its turns back from younger
+// ones.
+func (qs *waitQueues) failAttempt(w *waiter) {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	w.trying = false
+	if !w.queued {
+		return
+	}
+	w.queued = false
+	for _, p := range w.positions {
+		q := p.queue
+		if q.turn == nil || waiterAt(q.turn).number > w.number {
+			q.turn = p.at
+		}
+		q.endAttemptLocked()
+	}
 }
 
 // Unblock ends the wait of a command such as BLPOP with the given reply. It returns false if the
@@ -201,67 +298,18 @@ func (w *waiter) endLocked(reply *command.Reply) bool {
 }
 
 // endBehind ends with CutOff the waits for which an outage has lasted too long, in the queues in
-// which w is first.
+// which w has the turn.
 func (qs *waitQueues) endBehind(w *waiter, outage *feed.Outage) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	for _, position := range w.positions {
-		if position.Prev() != nil {
+	for _, p := range w.positions {
+		if !p.hasTurn() {
 			continue
 		}
-		for next := position.Next(); next != nil; next = next.Next() {
+		for next := p.at.Next(); next != nil; next = next.Next() {
 			if other := waiterAt(next); outage.TooLong(other.client.d.leaderWait(other.quick)) {
 				other.endLocked(CutOff)
 			}
 		}
 	}
-}
-
-// The leader hears of a push first, and would win every race for a job. No node knows who waits at
-// the others, so the nodes draw lots:
-//
-//   - A node that has recently lost a race delays its attempts by a random part of the window.
-//     Of 240 jobs, a leader and its two followers then took 130, 55 and 55.
-//   - A node that always wins cannot know that there are others. So it lets the whole window pass
-//     before one attempt in eight. All nodes pick the same pushes for that, by their revision.
-//   - For one push in 128, the window is wide enough for a distant node.
-const (
-	nearWindow   = 8 * time.Millisecond
-	farWindow    = 128 * time.Millisecond
-	nearOdds     = 8
-	farOdds      = 128
-	contestedFor = 32 // pops
-)
-
-// delay returns how long a waiter that a push has woken lets the other nodes go first.
-func (qs *waitQueues) delay(name queueName, revision uint64) time.Duration {
-	qs.mu.Lock()
-	defer qs.mu.Unlock()
-	lot := rand.NewPCG(revision, revision).Uint64()
-	window := nearWindow
-	if lot%farOdds == 0 {
-		window = farWindow
-	}
-	switch {
-	case *qs.contestedLocked(name) > 0:
-		return rand.N(window)
-	case lot%nearOdds == 0:
-		return window
-	}
-	return 0
-}
-
-// raced notes whether a waiter that a push has woken got something.
-func (qs *waitQueues) raced(name queueName, won bool) {
-	qs.mu.Lock()
-	defer qs.mu.Unlock()
-	if left := qs.contestedLocked(name); !won {
-		*left = contestedFor
-	} else if *left > 0 {
-		*left--
-	}
-}
-
-func (qs *waitQueues) contestedLocked(name queueName) *uint8 {
-	return &qs.contested[uint8(maphash.Comparable(qs.seed, name))]
 }
