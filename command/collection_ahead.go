@@ -119,13 +119,13 @@ func (p *poppedID) nextKeys(key []byte) (keys [][]byte) {
 func (p *poppedID) upcoming() (ids [][]byte) {
 	head, backward := p.disk.Peek(p.queue), p.taking.Backward
 	if p.sorted {
-		return members.Upcoming(p.disk, head, jobsAhead, backward)
+		return members.Upcoming(p.disk, head, p.taking.Ahead(jobsAhead), backward)
 	}
 	end := func(items int) int {
 		next, _ := atEnd(0, items, backward)
 		return next
 	}
-	for _, item := range tree.Upcoming(p.disk, head, jobsAhead, backward, end) {
+	for _, item := range tree.Upcoming(p.disk, head, p.taking.Ahead(jobsAhead), backward, end) {
 		ids = append(ids, item.Value)
 	}
 	return ids

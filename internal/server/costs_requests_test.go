@@ -2,6 +2,8 @@ package server
 
 // The rows of the table of costs.
 
+import "strings"
+
 // costRow is a request of a real program. Its steps are written as costClient.send explains.
 type costRow struct {
 	name string
@@ -93,6 +95,11 @@ var costRows = []costRow{
 	{name: "XREAD of 5 entries", data: steps("DEL s:#;<24|XADD s:# 1-@ f {600};_;>"), steps: steps("XREAD COUNT 5 STREAMS s:# 0"), heavy: true},
 	{name: "XREADGROUP", once: steps("XGROUP CREATE s g 0 MKSTREAM"), queue: "<*|XADD s * f {300};_;>", steps: steps("XREADGROUP GROUP g c% COUNT 1 BLOCK 1000 STREAMS s >")},
 	{name: "LRANGE of 5 elements", data: steps("DEL l:#;<24|RPUSH l:# {600};_;>"), steps: steps("LRANGE l:# 0 4"), heavy: true},
+	{name: "one batch of 10 from a list", queue: "<*|DEL l:@;RPUSH l:@ " + strings.Repeat("{500} ", 100) + ";_;>", steps: steps("LPOP l:# 10"), heavy: true},
+	{
+		name: "one batch of 10 from a stream", data: steps("DEL s:#;<80|XADD s:# 1-@ f {500};>XGROUP CREATE s:# g 0"),
+		steps: steps("XREADGROUP GROUP g c COUNT 10 STREAMS s:# >"), heavy: true,
+	},
 	{name: "LPOS of the fourth element", data: steps("DEL l:#;<24|RPUSH l:# @{600};_;>"), steps: steps("LPOS l:# 3{600}"), heavy: true},
 
 	{name: "etcd: get", data: oneEtcdKey, steps: steps("etcd get /pods/#")},

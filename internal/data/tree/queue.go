@@ -6,6 +6,7 @@ package tree
 import (
 	"bytes"
 	"encoding/binary"
+	"math/bits"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
@@ -15,8 +16,11 @@ const (
 	// look-ahead passes each item several times, and gets one level deeper each time.
 	queueStep  = 64
 	queueAhead = 384
-	// The first look-ahead comes after queueStart items, so that a single pop reads nothing in vain.
-	queueStart = 8
+	// A client may take a few items and no more. So the first look-ahead comes after queueStart
+	// items, and then each time that their number has doubled. None reads more than queueGrowth
+	// times as many items as were taken.
+	queueStart  = 8
+	queueGrowth = 4
 	// AheadBytes limits a look-ahead. With reads of 5 ms, it is enough for 300 MB a second.
 	AheadBytes = 2 << 20
 )
@@ -42,8 +46,18 @@ func (q Taking) Due(disk Disk, recordBytes int) bool {
 		step /= 2
 	}
 	waited := disk.TakeWait()
-	position := q.before + queueStep - queueStart
-	return waited || position/step != (position+q.Count)/step
+	if q.before == 0 { // one batch does not show that another will follow
+		return false
+	}
+	taken := q.before + q.Count
+	doubled := taken >= queueStart && bits.Len(uint(taken)) > bits.Len(uint(q.before))
+	return waited || doubled || taken/step > q.before/step
+}
+
+// Ahead returns how many items a look-ahead reads, up to a limit.
+func (q Taking) Ahead(most int) int {
+	taken := max(q.before+q.Count, queueStart)
+	return queueGrowth * min(taken, most/queueGrowth)
 }
 
 // ReadAhead lets the disk read the next items, without waiting for them. next returns the rank at
@@ -62,7 +76,7 @@ func (t *Tree) ReadAhead(q Taking, next func() int) {
 	if q.Twin != nil {
 		a.visit = func(item Item) { a.seek(q.Twin(item)) }
 	}
-	a.run(next(), queueAhead)
+	a.run(next(), q.Ahead(queueAhead))
 }
 
 // Upcoming returns up to n items of the tree with a head, as far as they are cached, and lets the
