@@ -49,6 +49,7 @@ func (n *Node) report() nodeReport {
 		Fullness:    n.group.store.Fullness(),
 		ReserveUse:  n.group.store.ReserveUse(),
 		Backlog:     n.group.ownBacklog(),
+		SlowCommits: n.group.pace.hasSlowCommits(),
 		Memory:      n.group.memory.own(),
 	}
 }

@@ -41,6 +41,7 @@ type pace struct {
 	slack, trip atomic.Int64 // see Group.Slack and farthest
 	forwarding  forwarding
 	gaps        gaps
+	slowAt      atomic.Pointer[time.Time] // see hasSlowCommits
 }
 
 // Slack returns how much longer than usual to wait for a commit, because the disks of the leader or
@@ -155,6 +156,7 @@ func (g *Group) keepPace() {
 		}
 		g.pace.setGaps(reads, writes)
 		g.pace.followLeader(v, leader)
+		g.followDisks(v, leader)
 	})
 }
 

@@ -42,6 +42,7 @@ type peerTime struct {
 	syncs       disklog.SyncTimes // zero from an earlier release
 	quarantined bool              // it answers, but takes no part in majorities, or has no room for writes
 	backlog     time.Duration     // see Group.Backlog; 0 unless the node leads
+	slowCommits bool              // see replicas.Far
 	delays      delayReport
 	heard       time.Time
 }
@@ -61,6 +62,7 @@ func (p *peerTimes) note(id string, took time.Duration, report *nodeReport) {
 		h = p.addLocked(id)
 	}
 	h.heard, h.syncs, h.backlog = time.Now(), report.Syncs, report.Backlog
+	h.slowCommits = report.SlowCommits
 	h.delays = report.delayReport
 	h.quarantined = report.Quarantined || report.Fullness != bitcask.HasRoom
 	if h.heard.Sub(h.second) >= time.Second {

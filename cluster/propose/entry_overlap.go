@@ -10,14 +10,9 @@ import "time"
 // overlay of all earlier ones, and is answered after them. If raft loses one, it loses all later
 // ones of that term too.
 
-const (
-	// maxOverlapping is the most entries in flight: those that leave after the gap, and as many
-	// full ones as the window allows.
-	maxOverlapping = 32
-	// maxJoining is how many entries may leave for renewals without a gap. Each one lets the next
-	// renewal join too, so many renewals would otherwise keep a long queue of entries in flight.
-	maxJoining = 8
-)
+// maxOverlapping is the most entries in flight: those that leave after the gap, and as many full
+// ones as the window allows.
+const maxOverlapping = 32
 
 func (p *Proposer) gap() time.Duration {
 	if p.opts.Gap == nil {
@@ -30,20 +25,12 @@ func (p *Proposer) gap() time.Duration {
 type departures struct {
 	next  time.Time   // zero if entries do not overlap
 	timer *time.Timer // wakes the proposer then; nil before the first use
-	// joined counts the entries that have followed two others for a renewal. An entry with a gap, or
-	// one that is alone in flight, sets it back.
-	joined int
 }
 
 // departLocked notes that an entry leaves.
 func (p *Proposer) departLocked(e *entry, bytes int) {
 	d, gap := &p.departures, p.gap()
 	e.sentBytes, d.next = bytes, time.Time{}
-	if gap > 0 || len(p.inFlight) == 1 {
-		d.joined = 0
-	} else if len(p.inFlight) > 2 && p.slack() > 0 {
-		d.joined++
-	}
 	if gap == 0 {
 		return
 	}
@@ -59,21 +46,8 @@ func (p *Proposer) departLocked(e *entry, bytes int) {
 // need not wait for the gap.
 func (p *Proposer) overlapsLocked(full bool) bool {
 	next := p.departures.next
-	switch {
-	case len(p.inFlight) >= maxOverlapping:
-		return false
-	case next.IsZero():
-		if full && p.sharesSync(p.flightBytesLocked()) {
-			return true
-		}
-		return p.renewalJoinsLocked()
+	if next.IsZero() {
+		return full && p.sharesSyncLocked()
 	}
 	return full || !time.Now().Before(next)
-}
-
-// renewalJoinsLocked reports whether a renewal may follow the entries in flight without a gap. When
-// disks become slow, the gap ends, and the entries that have overlapped still need two syncs. A lock
-// has no time for a third one.
-func (p *Proposer) renewalJoinsLocked() bool {
-	return len(p.inFlight) > 1 && p.departures.joined < maxJoining && p.queue.renewals.Load() > 0 && p.slack() > 0
 }

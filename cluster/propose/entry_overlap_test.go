@@ -98,7 +98,7 @@ func TestRenewalWaitsForNoThirdSyncWhenDistantDisksBecomeSlow(t *testing.T) {
 	})
 }
 
-func TestManyRenewalsOnSlowDisksReturnToOneEntryInFlight(t *testing.T) {
+func TestManyRenewalsOnSlowDisksShareFewEntries(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		const syncTime, pause = time.Second, 40 * time.Millisecond
 		var gap atomic.Int64
@@ -126,7 +126,7 @@ func TestManyRenewalsOnSlowDisksReturnToOneEntryInFlight(t *testing.T) {
 			return r.count() - before
 		}
 		entriesIn(3 * syncTime)
-		if n := entriesIn(5 * syncTime); n > 5 {
+		if n := entriesIn(5 * syncTime); n > 5*passesPerCommit {
 			t.Errorf("%d entries have left in the time of five syncs", n)
 		}
 		r.release(nil)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // pacedRaft takes long to store large entries.
@@ -53,7 +54,7 @@ func TestFewSmallWritesMeetALargeOne(t *testing.T) {
 			})
 		}
 		for i := range 2 {
-			client(fmt.Sprint("large", i), 6000, func(all, _ int) {
+			client(fmt.Sprint("large", i), 13_000, func(all, _ int) {
 				if all < 3 {
 					t.Errorf("a client wrote %d large values in 10 s", all)
 				}
@@ -74,11 +75,11 @@ func TestFewSmallWritesMeetALargeOne(t *testing.T) {
 // afterLarge returns the pace after a large write, and the next large write. The first argument is
 // how long the earlier write takes.
 func afterLarge(took, timeout time.Duration) (p *pace, next *waiting) {
-	p, next = &pace{timeout: timeout}, &waiting{}
+	p, next = &pace{timeout: timeout, entryBytes: 512 << 10, wake: wait.NewSignal()}, &waiting{}
 	next.add(&request{n: 1, bytes: 7 << 20, large: true})
 	began := time.Now()
 	time.Sleep(took)
-	p.applied(&entry{largeSince: began})
+	p.applied(&entry{largeSince: began, sentBytes: 7 << 20})
 	return p, next
 }
 
@@ -146,4 +147,14 @@ func TestSlowSmallWritesCountWhileTheyAreUnderWay(t *testing.T) {
 			t.Error("a large write is due when a small one has just been answered")
 		}
 	})
+}
+
+func TestSlightlyLargerValueIsOnlySlightlySlower(t *testing.T) {
+	p := pace{entryBytes: 512 << 10}
+	for bytes := 100; bytes < 64<<20; bytes += bytes / 20 {
+		smaller, larger := 1+p.pauseFactor(bytes), 1+p.pauseFactor(bytes+bytes/20)
+		if larger > 1.12*smaller {
+			t.Errorf("5 %% more than %d bytes take %.2f times as long for each byte", bytes, larger/smaller)
+		}
+	}
 }

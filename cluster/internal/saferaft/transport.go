@@ -101,7 +101,7 @@ type Replicas interface {
 	OtherVoters() []string
 	// Level returns the feature level in this node's data.
 	Level() int
-	// Far reports whether the round trip to a node is so long that requests should overlap.
+	// Far reports whether requests to a node should overlap, because it is distant or disks are slow.
 	Far(id string) bool
 	// SyncBytes returns how much a node that is behind should store with one sync.
 	SyncBytes(id string) int

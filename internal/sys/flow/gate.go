@@ -28,6 +28,9 @@ const timerSlack = 10 * time.Millisecond
 // does. A burst would then make heartbeats wait on the link. So large messages are paced: they
 // leave evenly, at twice the rate at which they are answered.
 type Gate struct {
+	// Disks are those of the receiver, or nil. Set it before the first call of Enter.
+	Disks *Disks
+
 	mu     sync.Mutex
 	window *Window
 	lanes  [len(laneBytes) + 1]lane
@@ -121,7 +124,11 @@ func (p *Pass) Arrive(usual, queued time.Duration) {
 		return
 	}
 	took := time.Since(p.left)
-	g.window.Note(Flight{Bytes: p.ahead, Alone: p.ahead == p.bytes, Took: took, Usual: usual, Queued: queued})
+	f := Flight{Bytes: p.ahead, Alone: p.ahead == p.bytes, Took: took, Usual: usual, Queued: queued}
+	if g.Disks != nil {
+		f.Sync = g.Disks.Sync()
+	}
+	g.window.Note(f)
 	p.lane.perSecond = 0
 	if queued > Margin && p.bytes > SmallBytes {
 		flying := max(p.inLane, p.lane.bytes) // by inLane alone, the pace would double only in two flights

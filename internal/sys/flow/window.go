@@ -32,18 +32,24 @@ const (
 	// firstBytes delays no heartbeat for long, even on a slow link. On a fast one, the first answer
 	// opens the window.
 	firstBytes = 128 << 10
+
+	// narrowBytes and throttledDiskRate, in bytes a second, are for followDisks.
+	narrowBytes       = 1 << 20
+	throttledDiskRate = 32 << 20
 )
 
 // Flight is the measurement of one message.
 type Flight struct {
 	// Bytes were in flight when it left, including itself.
 	Bytes int
-	// Alone says that nothing else was in flight then.
+	// Alone says that hardly anything else was in flight then.
 	Alone bool
 	// Took is the time until its answer.
 	Took time.Duration
 	// Usual is how long a small message takes, by other measurements; 0 if that is unknown.
 	Usual time.Duration
+	// Sync is the part of Usual that the disks take; 0 if that is unknown.
+	Sync time.Duration
 	// Queued is how long the receiver may keep it in a queue of its own, where others can still
 	// overtake it. That time is no sign of a slow way.
 	Queued time.Duration
@@ -82,10 +88,16 @@ func (w *Window) TimeFor(bytes int64) time.Duration {
 	return time.Duration(float64(bytes) / float64(rate) * float64(time.Second))
 }
 
+// BytesIn estimates how many bytes the way carries in a time, by the last flight alone.
+func (w *Window) BytesIn(d time.Duration) int {
+	return int(min(float64(w.perSecond.Load())*d.Seconds(), float64(w.mostBytes)))
+}
+
 // Note adjusts the window after an answer. A flight that was in time shows only that at least so
 // much is possible. A late one may have met a pause, so it leaves half of what was in flight.
 func (w *Window) Note(f Flight) {
 	w.follow(f)
+	w.followDisks(f)
 	if f.Bytes < LeastBytes {
 		return
 	}
@@ -122,4 +134,17 @@ func (w *Window) follow(f Flight) {
 	case quiet, w.usual == 0, f.Usual < w.usual:
 		w.usual = f.Usual
 	}
+}
+
+// followDisks takes over the time of a sync without waiting for an empty way. A volume is throttled
+// while it is busy, and the window would stay narrow for as long as its writers go on.
+//
+// No router lengthens a sync, but our own bytes do. So their time does not count, and nothing
+// counts once the window is wide.
+func (w *Window) followDisks(f Flight) {
+	if w.Bytes() > narrowBytes {
+		return
+	}
+	writing := time.Duration(f.Bytes) * time.Second / throttledDiskRate
+	w.usual = max(w.usual, min(f.Usual, f.Sync-writing))
 }

@@ -8,7 +8,7 @@ var overloadChanges = []change{
 	}},
 	// Each sync stores half a megabyte, however long it takes.
 	{"slow-syncs-throttle-bulk-writers", "cluster/propose TestSlowSyncsDoNotThrottleBulkWriters", `entries are in flight`, edits{
-		{overlap, `full && p.sharesSync(p.flightBytesLocked())`, `false`},
+		{overlap, `full && p.sharesSyncLocked()`, `false`},
 	}},
 	// Small writes wait in the socket, behind all that the bulk writers have sent.
 	{"window-ignores-the-link", "internal/server TestBulkWritersOnASlowLinkSlowOnlyThemselves", `overload_test.go:\d+: (the|\d+ writes)`, edits{

@@ -51,10 +51,10 @@ var slowChanges = []change{
 	}},
 	// When the disks of distant nodes become slow, a renewal waits for three syncs.
 	{"renewal-waits-for-the-overlap", "cluster/propose TestRenewalWaitsForNoThirdSyncWhenDistantDisksBecomeSlow", `before the renewal`, edits{
-		{"cluster/propose/entry_overlap.go", `return p.renewalJoinsLocked()`, `return false`},
+		{"cluster/propose/entry_renewals.go", `return crowded &&`, `return false && crowded &&`},
 	}},
 	// On slow disks, many renewals keep a queue of entries in flight, and each takes four syncs.
-	{"renewals-overlap-for-ever", "cluster/propose TestManyRenewalsOnSlowDisksReturnToOneEntryInFlight", `five syncs`, edits{
-		{"cluster/propose/entry_overlap.go", ` && p.departures.joined < maxJoining`, ``},
+	{"renewals-overlap-for-ever", "cluster/propose TestManyRenewalsOnSlowDisksShareFewEntries", `five syncs`, edits{
+		{"cluster/propose/entry_renewals.go", ` && !time.Now().Before(b.nextPass)`, ``},
 	}},
 }

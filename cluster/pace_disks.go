@@ -1,0 +1,35 @@
+package cluster
+
+import (
+	"time"
+
+	"github.com/raftcask/raftcask/internal/sys/flow"
+)
+
+// Commits count as slow for slowMemory after their syncs have usually taken slowSync. The times of
+// syncs change often, and entries may have to wait when a pipeline ends.
+const (
+	slowSync   = 100 * time.Millisecond
+	slowMemory = 30 * time.Second
+)
+
+// disksHolder keeps the name of the embedded field unexported.
+type disksHolder = flow.DisksHolder
+
+// followDisks tells the windows of this node how long the syncs of a commit take.
+func (g *Group) followDisks(v speeds, leader string) {
+	followers, _ := v.slowestOf(v.quorum()-1, leader, usualSync)
+	usual := max(v.of[leader].syncs.Usual, followers)
+	if usual >= slowSync {
+		g.pace.slowAt.Store(new(time.Now()))
+	}
+	flow.DisksOf(g).SetSync(usual)
+	if s := g.instance(); s != nil {
+		flow.DisksOf(s.proposer).SetSync(usual)
+	}
+}
+
+func (p *pace) hasSlowCommits() bool {
+	at := p.slowAt.Load()
+	return at != nil && time.Since(*at) < slowMemory
+}

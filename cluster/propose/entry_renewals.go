@@ -1,0 +1,62 @@
+package propose
+
+import (
+	"time"
+
+	"github.com/raftcask/raftcask/internal/sys/flow"
+)
+
+// A lock may live for only four syncs, and its holder renews it after a third of that time. So a
+// renewal has time for the sync that is running, and for its own. Several entries in flight need
+// two syncs, and a renewal that waited for them would need a third one. That happens beside bulk
+// writers, and when the disks of distant nodes become slow.
+//
+// So where commits are slow, a renewal gets an entry although there is no room for one: a pass.
+//
+//   - Passes are spread over the time of a commit. So few entries are in flight, however many
+//     locks there are.
+//   - Beside bulk writers, a pass takes only renewals. Otherwise it would overfill the window.
+
+const (
+	// passesPerCommit is how many passes may leave in the time of a commit.
+	passesPerCommit = 4
+	// commitsPerSlack is about how many commits Options.Slack stands for.
+	commitsPerSlack = 4
+)
+
+// renewalsPassLocked reports whether a pass may leave now.
+func (p *Proposer) renewalsPassLocked(b *builder) bool {
+	if p.queue.renewals.Load() == 0 || p.slack() == 0 {
+		return false
+	}
+	crowded := len(p.inFlight) > 1 || p.hasBulkLocked()
+	return crowded && len(p.inFlight) < maxOverlapping && !time.Now().Before(b.nextPass)
+}
+
+func (p *Proposer) hasBulkLocked() bool { return p.flightBytesLocked() >= flow.LeastBytes }
+
+// beginPassLocked makes the new entry a pass, and sets the time of the next one.
+func (p *Proposer) beginPassLocked(b *builder) {
+	b.entry.onlyRenewals = p.hasBulkLocked()
+	// The slack is the first to tell when the disks become slow.
+	commit := max(time.Duration(p.usual.Load()), p.slack()/commitsPerSlack)
+	pause := commit / passesPerCommit
+	b.nextPass = time.Now().Add(pause)
+	time.AfterFunc(pause, p.wake.Notify)
+}
+
+// leavesRenewalsTimeLocked reports whether a renewal would be in time behind one more full entry.
+// It would not if the links or disks are busy already.
+func (p *Proposer) leavesRenewalsTimeLocked() bool {
+	return p.flightBytesLocked() < p.window.BytesIn(flow.DisksOf(p).Sync()*9/4)
+}
+
+// ordinaryEntriesLocked counts the entries in flight, except those that took only renewals.
+func (p *Proposer) ordinaryEntriesLocked() (n int) {
+	for _, e := range p.inFlight {
+		if !e.onlyRenewals {
+			n++
+		}
+	}
+	return n
+}
