@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"fmt"
 	"io"
 	"net"
@@ -19,8 +18,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/raftcask/raftcask/internal/rig"
-	"github.com/raftcask/raftcask/internal/sys/certs/certtest"
-	"github.com/raftcask/raftcask/transport"
+	"github.com/raftcask/raftcask/internal/rig/checklist"
 )
 
 // So many callers share one connection, and each sends so many requests.
@@ -46,27 +44,17 @@ func TestSharedConnectionIsAsFastWithTLSAsWithout(t *testing.T) {
 // timeSharedConnections returns the virtual time of each load. Only round trips between the nodes
 // take time.
 func timeSharedConnections(t *testing.T, secured bool) map[string]time.Duration {
-	// Virtual time begins in the year 2000.
-	cert := certtest.Authority(t).Issue(t, "node", -100*certtest.Year, certtest.Year)
-	secret := transport.NewSecret().Text()
+	files, err := checklist.Write(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
 	var s sharing
 	times := map[string]time.Duration{}
 	withHolding(t, func(h *holding) {
 		s.holding = h
 		if secured {
-			s.tls = &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "node"}
-			s.tls.RootCAs.AddCert(cert.Parsed)
-			h.kill(h.machines...)
-			for _, m := range h.machines {
-				bare := m.change
-				m.change = func(cfg *Config) {
-					bare(cfg)
-					cfg.Access.Secret = secret
-					cfg.ClientTLS = ClientTLS{Cert: cert.Cert, Key: cert.Key}
-				}
-			}
-			h.start(h.machines...)
-			h.awaitWhole()
+			s.tls = files.TLS()
+			h.secure(files)
 		}
 		h.moveApart(20 * time.Millisecond)
 		time.Sleep(5 * time.Second)
@@ -79,6 +67,21 @@ func timeSharedConnections(t *testing.T, secured bool) map[string]time.Duration 
 		}
 	}, forBulk, func(cfg *Config) { cfg.Host.Compute = nil })
 	return times
+}
+
+// secure restarts all nodes with the secret and TLS.
+func (r *rack) secure(files *checklist.Files) {
+	r.kill(r.machines...)
+	for _, m := range r.machines {
+		bare := m.change
+		m.change = func(cfg *Config) {
+			bare(cfg)
+			cfg.Access.Secret = checklist.Secret
+			cfg.ClientTLS = ClientTLS{Cert: files.Cert, Key: files.Key}
+		}
+	}
+	r.start(r.machines...)
+	r.awaitWhole()
 }
 
 // timeRedis writes each command by itself, as node-redis does, while fewer than window are unanswered.
