@@ -52,7 +52,8 @@ type sdkCaller struct{ *client.Client }
 func (f *Traffic) newSDKCaller() caller { return sdkCaller{f.newSDK()} }
 
 func (f *Traffic) newSDK() *client.Client {
-	c, err := client.New(client.Options{Addrs: f.addrs, Dialer: f.dial})
+	a := f.application
+	c, err := client.New(client.Options{Addrs: f.addrs, Dialer: f.dial, TLS: a.TLS, Username: a.User, Password: a.Password})
 	if err != nil {
 		panic(err) // the test made the addresses
 	}
@@ -93,23 +94,29 @@ func (s sdkCaller) close() { _ = s.Close() } // no command is under way
 
 // rawCaller speaks RESP2 to one node, leader or not, and never retries.
 type rawCaller struct {
-	addr string
-	open Dial
-	conn *harness.Redis // nil until it is dialed
+	addr   string
+	open   Dial
+	access harness.Access
+	conn   *harness.Redis // nil until it is dialed
 	// refused is Options.Refused.
 	refused func(addr string, args []string, text string, sent time.Time)
 }
 
 func (f *Traffic) raw(addr string) *rawCaller {
-	return &rawCaller{addr: addr, open: f.dial, refused: f.refused}
+	return &rawCaller{addr: addr, open: f.dial, access: f.application, refused: f.refused}
 }
 
 // Ask sends one command on a connection of its own. It returns the reply, which may be a
 // harness.RedisError, and whether there was one that says more than "try again".
 func Ask(dial Dial, addr string, timeout time.Duration, args ...string) (reply any, answered bool) {
+	return AskAs(harness.Access{}, dial, addr, timeout, args...)
+}
+
+// AskAs is Ask with TLS and a login. A refused login counts as no answer.
+func AskAs(access harness.Access, dial Dial, addr string, timeout time.Duration, args ...string) (reply any, answered bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	c := &rawCaller{addr: addr, open: dial}
+	c := &rawCaller{addr: addr, open: dial, access: access}
 	defer c.close()
 	got := c.call(ctx, args)[0]
 	return got.reply, got.outcome == harness.Acknowledged
@@ -150,14 +157,29 @@ func (r *rawCaller) dial(ctx context.Context) error {
 	if r.conn != nil {
 		return r.conn.SetDeadline(deadline)
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	dialing, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	conn, err := r.open(ctx, "tcp", r.addr)
+	conn, err := r.open(dialing, "tcp", r.addr)
+	if err != nil {
+		return err
+	}
+	sent := time.Now()
+	conn, err = r.access.Enter(ctx, conn)
+	if text, isRefusal := errors.AsType[harness.RedisError](err); isRefusal && r.refused != nil {
+		r.refused(r.addr, r.access.Auth(), string(text), sent)
+	}
 	if err != nil {
 		return err
 	}
 	r.conn = harness.NewRedis(conn)
 	return r.conn.SetDeadline(deadline)
+}
+
+// connectAhead connects for a call whose timeout is too short for a handshake and a login.
+func (r *rawCaller) connectAhead(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, harness.OpTimeout)
+	defer cancel()
+	_ = r.dial(ctx) // the call tries again, and counts the failure
 }
 
 func classifyRaw(reply any) answer {

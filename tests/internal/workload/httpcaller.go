@@ -19,7 +19,7 @@ const httpID = 600
 // the Redis port.
 func (f *Traffic) startHTTP(ctx context.Context, addrs []string, rng *rand.Rand) {
 	for i, addr := range addrs {
-		c, clientRng := &httpCaller{addr: addr, transport: http.Transport{DialContext: f.dial}}, rand.New(rand.NewPCG(rng.Uint64(), uint64(i)))
+		c, clientRng := f.newHTTPCaller(addr), rand.New(rand.NewPCG(rng.Uint64(), uint64(i)))
 		f.wg.Go(func() {
 			defer c.close()
 			f.work(ctx, httpID+i, kinds[0], f.counts[httpKind], c, clientRng)
@@ -31,12 +31,32 @@ const httpKind = "HTTP"
 
 // httpCaller sends GET and SET to the KV API of one node.
 type httpCaller struct {
-	addr      string
+	base      string // the URL without a path
+	access    harness.Access
 	transport http.Transport
 }
 
+func (f *Traffic) newHTTPCaller(addr string) *httpCaller {
+	h := &httpCaller{base: "http://" + addr, access: f.application, transport: http.Transport{DialContext: f.dial}}
+	if f.application.TLS != nil {
+		h.base, h.transport.DialTLSContext = "https://"+addr, f.dialTLS
+	}
+	return h
+}
+
+// dialTLS reports a failed handshake as a failed dial, because no request was sent.
+func (f *Traffic) dialTLS(ctx context.Context, network, addr string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, harness.OpTimeout) // net/http dials on after the request has ended
+	defer cancel()
+	conn, err := harness.Access{TLS: f.application.TLS}.Wrap(f.dial)(ctx, network, addr)
+	if err != nil {
+		return nil, &net.OpError{Op: "dial", Net: network, Err: err}
+	}
+	return conn, nil
+}
+
 func (h *httpCaller) call(ctx context.Context, commands ...[]string) []answer {
-	args, method, url, body := commands[0], http.MethodGet, "http://"+h.addr+"/v1/kv/"+commands[0][1], ""
+	args, method, url, body := commands[0], http.MethodGet, h.base+"/v1/kv/"+commands[0][1], ""
 	if args[0] == "SET" {
 		method, body = http.MethodPut, args[2]
 	} else {
@@ -45,6 +65,9 @@ func (h *httpCaller) call(ctx context.Context, commands ...[]string) []answer {
 	request, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
 		panic(err) // a mistake of this test
+	}
+	if h.access.Password != "" {
+		request.SetBasicAuth(h.access.User, h.access.Password)
 	}
 	response, err := h.transport.RoundTrip(request)
 	if failed, ok := errors.AsType[*net.OpError](err); ok && failed.Op == "dial" {

@@ -22,7 +22,7 @@ type replicaDigest struct {
 }
 
 func (f *Traffic) digestOf(addr string) (d replicaDigest, err error) {
-	reply, _ := Ask(f.dial, addr, harness.ReplyTimeout, "RAFTCASK", "DIGEST")
+	reply, _ := AskAs(f.operator, f.dial, addr, harness.ReplyTimeout, "RAFTCASK", "DIGEST")
 	text, ok := reply.(string)
 	if !ok {
 		return d, fmt.Errorf("RAFTCASK DIGEST at %s: %v", addr, reply)

@@ -23,6 +23,7 @@ package workload
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -33,6 +34,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig/checklist"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
@@ -53,13 +55,18 @@ const (
 )
 
 // Dial opens a connection, as net.Dialer.DialContext does.
-type Dial func(ctx context.Context, network, addr string) (net.Conn, error)
+type Dial = harness.Dial
 
 // Options says which traffic goes where.
 type Options struct {
 	Addrs, HTTPAddrs []string // of the nodes
 	Dial             Dial     // nil: the real network
 	Kinds            []string // some of Kinds
+	// TLS, if it is not nil, is used on top of Dial. It needs a ServerName.
+	TLS *tls.Config
+	// User and Password are the login of all clients. The user needs all keys and channels. With a
+	// password, the replicas are compared by the user default, with checklist.AdminPassword.
+	User, Password string
 	// Pace is the average pause of a client between two operations. The default, 8 ms, leaves time
 	// to check the histories beside the traffic.
 	Pace time.Duration
@@ -67,6 +74,19 @@ type Options struct {
 	Slack time.Duration
 	// Refused, if it is not nil, gets each error reply to the clients that stay with one node.
 	Refused func(addr string, args []string, text string, sent time.Time)
+}
+
+// Application returns the access of the clients. Its method Wrap adds TLS and the login to a Dial.
+func (o Options) Application() harness.Access {
+	return harness.Access{TLS: o.TLS, User: o.User, Password: o.Password}
+}
+
+// Operator returns the access for commands that an application may not send.
+func (o Options) Operator() harness.Access {
+	if o.Password == "" {
+		return harness.Access{TLS: o.TLS}
+	}
+	return harness.Access{TLS: o.TLS, Password: checklist.AdminPassword}
 }
 
 // Kinds returns the names of all kinds of traffic. The first one is GET and SET of registers.
@@ -94,6 +114,8 @@ type Traffic struct {
 	wg      sync.WaitGroup
 	gate    *gate
 	segment atomic.Int64 // counts the histories that were taken
+
+	application, operator harness.Access
 
 	// The caller of Checkpoint and Finish owns these fields.
 	rng        *rand.Rand
@@ -124,6 +146,7 @@ func Start(t testing.TB, o Options, rng *rand.Rand) *Traffic {
 		semantics: semantics{slack: roundingSlack + o.Slack},
 		t:         t, begin: time.Now(), addrs: o.Addrs, dial: o.Dial, refused: o.Refused, pace: cmp.Or(o.Pace, 8*time.Millisecond),
 		history: newHistory(), counts: map[string]*counts{}, cancel: cancel, gate: newGate(), rng: rng, settled: map[string]any{},
+		application: o.Application(), operator: o.Operator(),
 	}
 	f.checker = &checker{semantics: f.semantics}
 	if f.dial == nil {
@@ -326,6 +349,8 @@ const (
 // sockets when it goes on. A patient client sent its request before the pause, so even an old value
 // is a right answer. An impatient client sent its last request during the pause, when others may
 // have written through a new leader. So an old value is a wrong answer.
+//
+// A paused node answers no handshake and no login, so only clients without them get that far.
 func (f *Traffic) startShortReads(ctx context.Context, rng *rand.Rand) {
 	for i, addr := range f.addrs {
 		clientRng := rand.New(rand.NewPCG(rng.Uint64(), uint64(i)))
@@ -333,6 +358,9 @@ func (f *Traffic) startShortReads(ctx context.Context, rng *rand.Rand) {
 			c := f.raw(addr)
 			defer c.close()
 			for ctx.Err() == nil {
+				if f.application != (harness.Access{}) {
+					c.connectAhead(ctx)
+				}
 				f.gate.enter()
 				group := f.group(kinds[0].name, clientRng)
 				f.operate(shortReadTimeout, shortReadID+i, f.counts[ShortReads], group, c, one("GET", group+"-0"))

@@ -56,8 +56,8 @@ type Arrival struct {
 	Sent, Answered time.Time
 }
 
-// StartWorkers uses Addrs, Dial and Pace of the options, and needs all three. The name, a word, sets
-// the queues apart from those of other calls.
+// StartWorkers needs Addrs, Dial and Pace of the options, and also uses TLS and the login. The name,
+// a word, sets the queues apart from those of other calls.
 func StartWorkers(name string, o Options, rng *rand.Rand) *Workers {
 	prefix := strings.Replace(ProtectedQueues, "*", name, 1)
 	w := &Workers{
@@ -68,10 +68,11 @@ func StartWorkers(name string, o Options, rng *rand.Rand) *Workers {
 	w.producing, w.endPushes = context.WithCancel(w.working)
 	for node, addr := range o.Addrs {
 		seed := rng.Uint64()
-		w.producers.Go(func() { w.produce(&rawCaller{addr: addr, open: o.Dial}, rand.New(rand.NewPCG(seed, 0))) })
+		newCaller := func() caller { return &rawCaller{addr: addr, open: o.Dial, access: o.Application()} }
+		w.producers.Go(func() { w.produce(newCaller(), rand.New(rand.NewPCG(seed, 0))) })
 		for i, slow := range []bool{false, true} {
 			w.consumers.Go(func() {
-				w.work(node, slow, &rawCaller{addr: addr, open: o.Dial}, rand.New(rand.NewPCG(seed, uint64(1+i))))
+				w.work(node, slow, newCaller(), rand.New(rand.NewPCG(seed, uint64(1+i))))
 			})
 		}
 	}
