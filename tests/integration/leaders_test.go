@@ -136,7 +136,7 @@ func TestNewLeaderServesWhatWasAcknowledgedBefore(t *testing.T) {
 // ends well, the writers go on, and no acknowledged write is lost.
 func TestLeadersStopWithoutLosingAWrite(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, 3)
+	c := harness.StartChecklistCluster(t, 3)
 	load := harness.StartWriters(t, c, harness.WriterCount)
 	load.WaitForProgress(t, 200)
 	for range 3 {

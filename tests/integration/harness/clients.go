@@ -29,7 +29,13 @@ type SDK struct{ *client.Client }
 // OpenSDK returns a client that is closed at the end of the test.
 func OpenSDK(t testing.TB, addrs []string) SDK {
 	t.Helper()
-	c, err := client.New(client.Options{Addrs: addrs})
+	return Access{}.OpenSDK(t, addrs)
+}
+
+// OpenSDK is the function OpenSDK with TLS and a login.
+func (a Access) OpenSDK(t testing.TB, addrs []string) SDK {
+	t.Helper()
+	c, err := client.New(client.Options{Addrs: addrs, TLS: a.TLS, Username: a.User, Password: a.Password})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +63,7 @@ func (s SDK) Write(ctx context.Context, key, value string) Outcome {
 // write is acknowledged.
 func (c *Cluster) MustWrite(prefix string, count int, nodes ...*Node) {
 	c.T.Helper()
-	sdk := OpenSDK(c.T, Addrs(nodes...))
+	sdk := c.Checklist.Operator().OpenSDK(c.T, Addrs(nodes...))
 	for i := range count {
 		if err := sdk.Set(c.T.Context(), fmt.Sprint(prefix, i), []byte("v")); err != nil {
 			c.T.Fatalf("write %d of %s: %v", i, prefix, err)

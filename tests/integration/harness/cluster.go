@@ -12,9 +12,10 @@ import (
 
 // Cluster is a set of nodes that find each other through gossip.
 type Cluster struct {
-	T     testing.TB
-	Dir   string
-	Nodes []*Node
+	T         testing.TB
+	Dir       string
+	Nodes     []*Node
+	Checklist *Checklist // nil for a bare cluster
 }
 
 // StartCluster starts n nodes with additional flags and waits until all of them are ready.
@@ -160,13 +161,13 @@ func (s Status) Node(id string) (NodeStatus, bool) {
 // Status asks the cluster through any node that answers.
 func (c *Cluster) Status() (Status, error) {
 	c.T.Helper()
-	return StatusAt(c.T, c.AddrList())
+	return StatusAt(c.T, c.AddrList(), c.Checklist.OperatorFlags()...)
 }
 
 // StatusAt asks the nodes at some addresses, separated by commas.
-func StatusAt(t testing.TB, addr string) (s Status, err error) {
+func StatusAt(t testing.TB, addr string, flags ...string) (s Status, err error) {
 	t.Helper()
-	err = look(t, "status", addr, &s)
+	err = look(t, "status", addr, &s, flags)
 	return s, err
 }
 
@@ -184,14 +185,14 @@ type Member struct{ ID, Vote, Role string }
 // Members asks the cluster for its members.
 func (c *Cluster) Members() (m Membership, err error) {
 	c.T.Helper()
-	err = look(c.T, "members", c.AddrList(), &m)
+	err = look(c.T, "members", c.AddrList(), &m, c.Checklist.OperatorFlags())
 	return m, err
 }
 
 // look runs a subcommand of "raftcask cluster" and decodes its JSON.
-func look(t testing.TB, subcommand, addr string, answer any) error {
+func look(t testing.TB, subcommand, addr string, answer any, flags []string) error {
 	t.Helper()
-	o := RunCLI(t, time.Minute, "cluster", subcommand, "--output", "json", "--addr", addr)
+	o := RunCLI(t, time.Minute, append([]string{"cluster", subcommand, "--output", "json", "--addr", addr}, flags...)...)
 	if err := json.Unmarshal([]byte(o.Stdout), answer); err != nil { // the exit code does not help: it is also 1 while the cluster takes no writes
 		return fmt.Errorf("raftcask cluster %s: %w: %v", subcommand, err, o)
 	}
@@ -224,7 +225,7 @@ func (c *Cluster) MustChange(args ...string) string {
 	c.T.Helper()
 	var o Result
 	Eventually(c.T, ReadyTimeout, "the leadership is handed over", func() error {
-		if o = RunCLI(c.T, time.Minute, append([]string{"cluster"}, args...)...); strings.Contains(o.Stderr, "leadership was not handed") {
+		if o = RunCLI(c.T, time.Minute, slices.Concat([]string{"cluster"}, args, c.Checklist.OperatorFlags())...); strings.Contains(o.Stderr, "leadership was not handed") {
 			return errors.New(o.Stderr)
 		}
 		return nil
@@ -309,7 +310,7 @@ func (c *Cluster) AwaitNextLeader(old *Node, timeout time.Duration) {
 	c.T.Helper()
 	others := strings.Join(Addrs(c.Others(old)...), ",")
 	Eventually(c.T, timeout, "another node leads", func() error {
-		s, err := StatusAt(c.T, others)
+		s, err := StatusAt(c.T, others, c.Checklist.OperatorFlags()...)
 		if err == nil && (s.Leader == "" || s.Leader == old.ID) {
 			err = fmt.Errorf("%q leads", s.Leader)
 		}

@@ -10,6 +10,9 @@
 //	load.Stop()
 //	load.Check(t, c.Nodes[0])                    // nothing that was acknowledged is missing
 //
+// StartChecklistCluster starts the cluster of the production checklist, with TLS and passwords.
+// Applications reach it through c.Checklist.Application().
+//
 // StartOnNetwork puts a network between the nodes (package netfault). A test can cut this network,
 // slow it down and make it lose data. StartOnMachines puts a Machine below each node, whose disk,
 // power and clock a test can break (package diskfault).

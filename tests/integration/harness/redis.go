@@ -2,6 +2,7 @@ package harness
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"net"
 	"strconv"
@@ -38,7 +39,13 @@ const ReplyTimeout = 30 * time.Second
 // DialRedis connects to a server until the end of the test.
 func DialRedis(t testing.TB, addr string) *Redis {
 	t.Helper()
-	c, err := TryDialRedis(addr)
+	return Access{}.DialRedis(t, addr)
+}
+
+// DialRedis connects and logs in. The connection lasts until the end of the test.
+func (a Access) DialRedis(t testing.TB, addr string) *Redis {
+	t.Helper()
+	c, err := a.tryDialRedis(addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,8 +55,12 @@ func DialRedis(t testing.TB, addr string) *Redis {
 }
 
 // TryDialRedis connects without a test; the caller closes the connection.
-func TryDialRedis(addr string) (*Redis, error) {
-	nc, err := net.DialTimeout("tcp", addr, ReplyTimeout)
+func TryDialRedis(addr string) (*Redis, error) { return Access{}.tryDialRedis(addr) }
+
+func (a Access) tryDialRedis(addr string) (*Redis, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), ReplyTimeout)
+	defer cancel()
+	nc, err := a.Wrap(new(net.Dialer).DialContext)(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
@@ -126,8 +137,11 @@ func valueOf(reply rig.Reply) (value any, err error) {
 
 // Ask sends one command on its own connection. It returns the reply, or the error if there was no
 // reply.
-func Ask(addr string, args ...string) any {
-	c, err := TryDialRedis(addr)
+func Ask(addr string, args ...string) any { return Access{}.Ask(addr, args...) }
+
+// Ask is the function Ask with TLS and a login.
+func (a Access) Ask(addr string, args ...string) any {
+	c, err := a.tryDialRedis(addr)
 	if err != nil {
 		return err
 	}

@@ -43,7 +43,7 @@ func StartWriters(t testing.TB, c *Cluster, count int) *Writers {
 	ctx, cancel := context.WithCancel(t.Context())
 	w := &Writers{begin: time.Now(), cancel: cancel, byWriter: make([][]write, count)}
 	for i := range count {
-		sdk := OpenSDK(t, c.Addrs())
+		sdk := c.Checklist.Application().OpenSDK(t, c.Addrs())
 		w.wg.Go(func() { w.run(ctx, i, sdk) })
 	}
 	t.Cleanup(w.Stop)
@@ -196,7 +196,8 @@ func (w *Writers) WriteBulk(t testing.TB, sdk SDK, total int) {
 func ReadAll(t testing.TB, n *Node) map[string]string {
 	t.Helper()
 	ctx := t.Context()
-	rdb := goredis.NewClient(&goredis.Options{Addr: n.Resp, ReadTimeout: ReplyTimeout})
+	operator := n.Checklist.Operator()
+	rdb := goredis.NewClient(&goredis.Options{Addr: n.Resp, TLSConfig: operator.TLS, Password: operator.Password, ReadTimeout: ReplyTimeout})
 	defer func() { _ = rdb.Close() }() // all commands were answered
 	contents := make(map[string]string)
 	for cursor := uint64(0); ; {
