@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,7 +19,19 @@ import (
 // node replaces a voter that is away for 2 s. The debug log shows the elections, which
 // workload.LeaderPerTerm needs.
 var chaosFlags = slices.Concat(harness.SmallFiles, strings.Fields(os.Getenv("RAFTCASK_CHAOS_FLAGS")),
-	[]string{"--replace-after", "2s", "--leader-wait", "3s", "--log-level", "debug", "--redeliver", workload.ProtectedQueues})
+	[]string{"--replace-after", "2s", "--leader-wait", "3s", "--log-level", "debug"})
+
+// chooseCluster returns the checklist if the test's seed is odd, and otherwise nil. It also returns
+// the nodes' other flags. The certificate covers the hosts.
+func chooseCluster(t *testing.T, hosts ...string) (*harness.Checklist, []string) {
+	t.Helper()
+	if harness.Seed(t)%2 == 0 {
+		return nil, append([]string{"--redeliver", workload.ProtectedQueues}, chaosFlags...)
+	}
+	checklist := harness.NewChecklist(t, hosts...)
+	checklist.Queues = []string{workload.ProtectedQueues}
+	return checklist, chaosFlags
+}
 
 // TestChaos breaks a live cluster again and again while two kinds of clients send every kind of
 // command. Then it checks that one order of all operations explains every answer, that stale reads
@@ -26,7 +39,8 @@ var chaosFlags = slices.Concat(harness.SmallFiles, strings.Fields(os.Getenv("RAF
 // the cluster served again soon after each fault.
 func TestChaos(t *testing.T) {
 	rng := harness.NewRand(t)
-	f := processFleet(t, 3, chaosFlags...)
+	checklist, flags := chooseCluster(t)
+	f := processFleet(t, 3, checklist, flags...)
 	runChaos(t, f, rng, harness.ChaosDuration(t, 25*time.Second), "processes")
 }
 
@@ -56,14 +70,18 @@ type chaos struct {
 	report   *report
 	sequence []fault // to be injected first, one at a time, each at the leader
 	failures []failure
+	denial   atomic.Pointer[error] // the first one; see noteDenial
 }
 
 // runChaos breaks the fleet again and again, for about the given duration. Each fault happens at
 // least once at the leader. Every violation fails the test.
 func runChaos(t *testing.T, f *fleet, rng *rand.Rand, duration time.Duration, title string) {
 	t.Helper()
-	traffic := workload.Start(t, workload.Options{Addrs: f.addrs(), HTTPAddrs: f.httpAddrs, Kinds: workload.Kinds(), Slack: f.slack}, rng)
-	x := &chaos{Traffic: traffic, t: t, fleet: f, rng: rng, report: newReport(title, f), sequence: f.faults}
+	f.checklist.CreateUser(t, f.addrs(), "*")
+	x := &chaos{t: t, fleet: f, rng: rng, report: newReport(title, f), sequence: f.faults}
+	o := f.workloadOptions()
+	o.Refused = x.noteDenial
+	x.Traffic = workload.Start(t, o, rng)
 	x.enter(quiet)
 	defer x.finish(t)
 	for deadline := time.Now().Add(duration); time.Now().Before(deadline) || len(x.sequence) > 0; {
@@ -72,6 +90,16 @@ func runChaos(t *testing.T, f *fleet, rng *rand.Rand, duration time.Duration, ti
 			x.step()
 		}
 		x.checkpoint(workers)
+	}
+}
+
+// noteDenial notes a refusal that denies the user's login or rights. No fault excuses that, because
+// the user never changes.
+func (x *chaos) noteDenial(addr string, args []string, text string, sent time.Time) {
+	switch harness.FirstWord(text) {
+	case "WRONGPASS", "NOAUTH", "NOPERM":
+		err := fmt.Errorf("%s has denied %s, %v into the run: %s", addr, args[0], sent.Sub(x.report.begin), text)
+		x.denial.CompareAndSwap(nil, &err)
 	}
 }
 
@@ -175,6 +203,9 @@ func (x *chaos) checkTrees() {
 func (x *chaos) finish(t *testing.T) {
 	t.Helper()
 	x.report.end(x.Finish())
+	if denial := x.denial.Load(); denial != nil {
+		x.report.violate(*denial)
+	}
 	for _, name := range x.fleet.exited {
 		x.report.violate(fmt.Errorf("%s ended by itself", name))
 	}

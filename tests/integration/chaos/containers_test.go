@@ -23,7 +23,9 @@ func TestChaosContainers(t *testing.T) {
 	harness.OnlyInChaos(t)
 	harness.Need(t, "docker", "info")
 	rng := harness.NewRand(t)
-	f := containerFleet(t, 3, nil, chaosFlags...)
+	site := makeContainers(t)
+	checklist, flags := chooseCluster(t, site.clientIP(0), site.clientIP(1), site.clientIP(2))
+	f := site.startFleet(t, 3, checklist, nil, flags)
 	const share = 5 // this run gets a fifth of the time of TestChaos
 	runChaos(t, f, rng, harness.ChaosDuration(t, 0)/share, "containers")
 }
@@ -56,19 +58,27 @@ const dockerLabel = "raftcask.test"
 // dockerPrefix returns the beginning of all names that this process gives to Docker.
 func dockerPrefix() string { return fmt.Sprintf("raftcask-test-%d", os.Getpid()) }
 
+// containerSite has what the containers of a fleet share.
+type containerSite struct {
+	image, clients, peers string // Docker's names of the image and the networks
+	clientNet, peerNet    string // the first three numbers of the addresses
+}
+
+func (s containerSite) clientIP(node int) string { return fmt.Sprintf("%s.%d", s.clientNet, 11+node) }
+func (s containerSite) peerIP(node int) string   { return fmt.Sprintf("%s.%d", s.peerNet, 11+node) }
+
 // makeContainers makes the image and the two networks that each container is in, one for clients
 // and one for peers. The networks are internal, so a container cannot reach the outside. Otherwise
 // it could bypass a network that it was disconnected from.
-func makeContainers(t testing.TB) (image, clients, peers, clientNet, peerNet string) {
+func makeContainers(t testing.TB) containerSite {
 	t.Helper()
 	removeLeftovers(t)
 	label := fmt.Sprintf("%s=%d", dockerLabel, os.Getpid())
-	image = dockerPrefix() + ":latest"
+	image := dockerPrefix() + ":latest"
 	t.Cleanup(func() { removeDocker(t, "image", "rm", "-f", image) })
 	buildImage(t, image, label)
-	clients, peers = dockerPrefix()+"-clients", dockerPrefix()+"-peers"
-	clientNet, peerNet = makeNetwork(t, clients, label), makeNetwork(t, peers, label)
-	return image, clients, peers, clientNet, peerNet
+	clients, peers := dockerPrefix()+"-clients", dockerPrefix()+"-peers"
+	return containerSite{image, clients, peers, makeNetwork(t, clients, label), makeNetwork(t, peers, label)}
 }
 
 // buildImage builds the image of the repository's Containerfile, with a static binary of the
@@ -136,6 +146,7 @@ type container struct {
 	t                testing.TB
 	id, docker       string // names of the node and of its container
 	clientIP, peerIP string
+	access           harness.Access
 	paused, away     bool // away: disconnected from its peers
 }
 
@@ -146,7 +157,7 @@ const (
 
 func (c *container) Name() string     { return c.id }
 func (c *container) RespAddr() string { return c.clientIP + containerResp }
-func (c *container) Ready() error     { return harness.ReadyAt(c.clientIP + containerHTTP) }
+func (c *container) Ready() error     { return c.access.ReadyAt(c.clientIP + containerHTTP) }
 
 func (c *container) Start() {
 	c.t.Helper()
@@ -196,42 +207,60 @@ func (c *container) Log() string {
 // are options of docker create.
 func containerFleet(t testing.TB, n int, limits []string, flags ...string) *fleet {
 	t.Helper()
-	image, clients, peers, clientNet, peerNet := makeContainers(t)
-	f := &fleet{t: t, killed: map[host]bool{}}
-	secret := "RAFTCASK_SECRET=" + os.Getenv("RAFTCASK_SECRET")
+	return makeContainers(t).startFleet(t, n, nil, limits, flags)
+}
+
+func (s containerSite) startFleet(t testing.TB, n int, checklist *harness.Checklist, limits, flags []string) *fleet {
+	t.Helper()
+	f := &fleet{t: t, checklist: checklist, killed: map[host]bool{}}
+	accessOptions, accessFlags := containerAccess(t, checklist)
 	var all []*container
 	var gossips []string
 	for i := range n {
-		c := &container{t: t, id: fmt.Sprintf("n%d", i+1)}
+		c := &container{t: t, id: fmt.Sprintf("n%d", i+1), access: checklist.Operator()}
 		c.docker = dockerPrefix() + "-" + c.id
-		c.clientIP, c.peerIP = fmt.Sprintf("%s.%d", clientNet, 11+i), fmt.Sprintf("%s.%d", peerNet, 11+i)
+		c.clientIP, c.peerIP = s.clientIP(i), s.peerIP(i)
 		all, gossips = append(all, c), append(gossips, c.peerIP+":10379")
 	}
 	for _, c := range all {
-		create := []string{"create", "--name", c.docker, "--label", fmt.Sprintf("%s=%d", dockerLabel, os.Getpid()), "--env", secret, "--network", clients, "--ip", c.clientIP}
+		create := []string{"create", "--name", c.docker, "--label", fmt.Sprintf("%s=%d", dockerLabel, os.Getpid()), "--network", s.clients, "--ip", c.clientIP}
 		serve := []string{
-			"serve", "--insecure", // the clients have no password, and come from another machine
-			"--id", c.id, "--bootstrap-expect", strconv.Itoa(n), "--join", strings.Join(gossips, ","),
+			"serve", "--id", c.id, "--bootstrap-expect", strconv.Itoa(n), "--join", strings.Join(gossips, ","),
 			"--resp-advertise", c.RespAddr(), "--http-advertise", c.clientIP + containerHTTP,
 			"--peer-advertise", c.peerIP + ":9379", "--gossip-advertise", c.peerIP + ":10379",
 		}
-		docker(t, slices.Concat(create, limits, []string{image}, serve, flags)...)
+		docker(t, slices.Concat(create, accessOptions, limits, []string{s.image}, serve, accessFlags, flags)...)
 		t.Cleanup(func() { c.end() })
-		docker(t, "network", "connect", "--ip", c.peerIP, peers, c.docker)
+		docker(t, "network", "connect", "--ip", c.peerIP, s.peers, c.docker)
 		c.Start()
 		f.hosts = append(f.hosts, c)
 	}
 	f.healNetwork = func() {
 		for _, c := range all {
 			if c.away {
-				docker(t, "network", "connect", "--ip", c.peerIP, peers, c.docker)
+				docker(t, "network", "connect", "--ip", c.peerIP, s.peers, c.docker)
 				c.away = false
 			}
 		}
 	}
-	f.faults = append(commonFaults(), disconnectFault(peers))
+	f.faults = append(commonFaults(), disconnectFault(s.peers))
 	f.waitReady()
 	return f
+}
+
+// containerAccess returns the options of docker create, and the flags of a node, that say who gets in.
+func containerAccess(t testing.TB, checklist *harness.Checklist) (options, flags []string) {
+	t.Helper()
+	if checklist == nil { // the clients have no password, and come from another machine
+		return []string{"--env", "RAFTCASK_SECRET=" + os.Getenv("RAFTCASK_SECRET")}, []string{"--insecure"}
+	}
+	for _, file := range []string{checklist.Secret, checklist.AdminPassword, checklist.Cert, checklist.Key} {
+		if err := os.Chmod(file, 0o644); err != nil { // the node runs as another user
+			t.Fatal(err)
+		}
+		options = append(options, "--volume", file+":"+file+":ro")
+	}
+	return options, checklist.Flags(":26379", checklist.Queues...)
 }
 
 func disconnectFault(peers string) fault {

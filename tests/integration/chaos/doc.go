@@ -13,6 +13,9 @@
 // are those of processes (faults_test.go), of disks, power and clocks (machinefaults_test.go), of
 // load (loadfaults_test.go), of membership (spares_test.go) and of ports (refusals_test.go).
 //
+// With an odd seed, the cluster follows the production checklist: its clients use TLS, and log in
+// as a restricted user. With an even seed it is bare.
+//
 // Meanwhile package workload sends traffic and checks the answers, with a checkpoint every minute.
 // Its workers must get each job of protected queues, twice only after a failure (workers_test.go).
 // A run also fails if a term had two leaders, if there was too little traffic of one kind, or if

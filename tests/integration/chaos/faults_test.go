@@ -3,12 +3,10 @@ package chaos
 import (
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"strings"
 	"time"
 
 	"github.com/raftcask/raftcask/tests/integration/harness"
-	"github.com/raftcask/raftcask/tests/internal/workload"
 )
 
 // fault is one way to break some nodes. inject begins the fault, and fleet.heal ends it. inject
@@ -78,7 +76,7 @@ func (f *fleet) restart(hosts []host) {
 // gone, which is no error.
 func askForTransfer(f *fleet, to string) {
 	for _, m := range f.hosts {
-		reply, answered := workload.Ask(new(net.Dialer).DialContext, m.RespAddr(), 2*time.Second, "RAFTCASK", "TRANSFER", to)
+		reply, answered := f.operate(m, 2*time.Second, "RAFTCASK", "TRANSFER", to)
 		if _, isError := reply.(harness.RedisError); answered && !isError {
 			return
 		}

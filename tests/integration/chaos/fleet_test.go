@@ -3,6 +3,7 @@ package chaos
 import (
 	"cmp"
 	"math/rand/v2"
+	"net"
 	"os"
 	"slices"
 	"strings"
@@ -33,7 +34,8 @@ type host interface {
 type fleet struct {
 	t           testing.TB
 	hosts       []host
-	httpAddrs   []string // only of processes
+	checklist   *harness.Checklist // nil for a bare cluster
+	httpAddrs   []string           // only of processes
 	faults      []fault
 	healNetwork func()
 	slack       time.Duration // how much earlier or later keys may expire because of faults
@@ -49,11 +51,12 @@ type fleet struct {
 }
 
 // processFleet starts n nodes as processes on a simulated network.
-func processFleet(t testing.TB, n int, flags ...string) *fleet {
+func processFleet(t testing.TB, n int, checklist *harness.Checklist, flags ...string) *fleet {
 	t.Helper()
 	c, network := harness.NewOnNetwork(t, n, flags...)
+	c.Follow(checklist)
 	keepApart(t, network)
-	f := &fleet{t: t, healNetwork: network.Heal, killed: map[host]bool{}, cluster: c, damages: map[*harness.Node]int{}}
+	f := &fleet{t: t, checklist: checklist, healNetwork: network.Heal, killed: map[host]bool{}, cluster: c, damages: map[*harness.Node]int{}}
 	f.faults = append(commonFaults(), networkFaults(c, network)...)
 	f.faults = append(f.faults, refusalFaults(c, network)...)
 	f.faults = append(f.faults, spareFault(c, network))
@@ -92,9 +95,22 @@ func (f *fleet) addrs() []string {
 	return addrs
 }
 
+func (f *fleet) workloadOptions() workload.Options {
+	app := f.checklist.Application()
+	return workload.Options{
+		Addrs: f.addrs(), HTTPAddrs: f.httpAddrs, Dial: new(net.Dialer).DialContext, Kinds: workload.Kinds(), Slack: f.slack,
+		TLS: app.TLS, User: app.User, Password: app.Password,
+	}
+}
+
+// operate sends a command as the operator. See workload.Ask.
+func (f *fleet) operate(m host, timeout time.Duration, args ...string) (reply any, answered bool) {
+	return workload.AskAs(f.checklist.Operator(), new(net.Dialer).DialContext, m.RespAddr(), timeout, args...)
+}
+
 // leader returns the host that leads, nil if none does or nobody knows.
 func (f *fleet) leader() host {
-	s, err := harness.StatusAt(f.t, strings.Join(f.addrs(), ","))
+	s, err := harness.StatusAt(f.t, strings.Join(f.addrs(), ","), f.checklist.OperatorFlags()...)
 	if err != nil {
 		return nil // in the middle of an election
 	}

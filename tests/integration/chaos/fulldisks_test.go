@@ -24,9 +24,11 @@ func TestChaosFullDisks(t *testing.T) {
 	for range 3 {
 		disks = append(disks, vfstest.SmallDisk(t, 256<<20))
 	}
-	c, network := harness.NewOnNetwork(t, len(disks), chaosFlags...)
+	checklist, flags := chooseCluster(t)
+	c, network := harness.NewOnNetwork(t, len(disks), flags...)
+	c.Follow(checklist)
 	keepApart(t, network)
-	f := &fleet{t: t, healNetwork: network.Heal, killed: map[host]bool{}, slack: workload.ClockSlack}
+	f := &fleet{t: t, checklist: checklist, healNetwork: network.Heal, killed: map[host]bool{}, slack: workload.ClockSlack}
 	for i, n := range c.Nodes {
 		// The network recognizes a node by the path of its directory (callerOf in package harness).
 		// So the node keeps this path, which becomes a link to its disk.

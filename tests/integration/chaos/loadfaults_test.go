@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -32,10 +33,11 @@ const (
 func greedyFault() fault {
 	return fault{name: "greedy clients", inject: func(f *fleet, victims []host, _ *rand.Rand) func() {
 		ctx, cancel := context.WithCancel(context.Background())
+		dial := f.checklist.Operator().Wrap((&net.Dialer{Timeout: time.Second}).DialContext) // an application may not send KEYS
 		var clients sync.WaitGroup
 		for _, m := range victims {
 			for _, flood := range greedyFloods() {
-				clients.Go(func() { sendFlood(ctx, m.RespAddr(), flood) })
+				clients.Go(func() { sendFlood(ctx, dial, m.RespAddr(), flood) })
 			}
 		}
 		f.afterwards = append(f.afterwards, func() { deleteGreedyKeys(f) })
@@ -72,20 +74,24 @@ func greedyFloods() [][]byte {
 
 // sendFlood sends the same commands again and again, and reads no answers. When the connection
 // breaks or accepts no more data, sendFlood opens a new one.
-func sendFlood(ctx context.Context, addr string, flood []byte) {
+func sendFlood(ctx context.Context, dial harness.Dial, addr string, flood []byte) {
 	for ctx.Err() == nil {
-		c, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", addr)
+		c, err := dial(ctx, "tcp", addr)
 		if err != nil {
 			harness.Sleep(ctx, 20*time.Millisecond)
 			continue
 		}
-		stop := context.AfterFunc(ctx, func() { _ = c.Close() })
+		socket := c
+		if secured, ok := c.(*tls.Conn); ok {
+			socket = secured.NetConn() // closing TLS would wait 5 s for room in the full socket
+		}
+		stop := context.AfterFunc(ctx, func() { _ = socket.Close() })
 		for err == nil {
 			_ = c.SetWriteDeadline(time.Now().Add(time.Second)) // fails only on a closed connection
 			_, err = c.Write(flood)
 		}
 		stop()
-		_ = c.Close() // the server may have closed it
+		_ = socket.Close() // the server may have closed it
 	}
 }
 
@@ -98,7 +104,7 @@ func deleteGreedyKeys(f *fleet) {
 		args = append(args, greedyKey(i))
 	}
 	harness.Eventually(f.t, workload.HealBound, "the keys of greedy clients are deleted", func() error {
-		if _, answered := workload.Ask(new(net.Dialer).DialContext, f.hosts[0].RespAddr(), harness.OpTimeout, args...); !answered {
+		if _, answered := f.operate(f.hosts[0], harness.OpTimeout, args...); !answered {
 			return errors.New("DEL has no answer")
 		}
 		return nil

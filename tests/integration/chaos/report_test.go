@@ -17,7 +17,7 @@ import (
 // report is what a run of the chaos test tells at its end. Each time the faults are healed, the
 // test measures how long it takes until one client is served, and until each kind of client is.
 type report struct {
-	title                string
+	title, cluster       string
 	begin                time.Time
 	faults               map[string]int
 	steps, idle          int           // idle: steps in which nobody was served during the fault
@@ -37,7 +37,10 @@ type report struct {
 }
 
 func newReport(title string, f *fleet) *report {
-	r := &report{title: title, begin: time.Now(), faults: map[string]int{}}
+	r := &report{title: title, cluster: "bare: its clients use neither TLS nor a login", begin: time.Now(), faults: map[string]int{}}
+	if f.checklist != nil {
+		r.cluster = "the production checklist's: its clients use TLS and a restricted user"
+	}
 	for _, one := range f.faults {
 		r.faults[one.name] = 0
 	}
@@ -107,6 +110,7 @@ func (r *report) publish(t testing.TB) {
 func (r *report) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "chaos          %s, %v\n", r.title, r.elapsed.Round(time.Second))
+	fmt.Fprintf(&b, "cluster        %s\n", r.cluster)
 	fmt.Fprintf(&b, "operations     %d answered (%.0f/s), %d of unknown outcome, %d definitely refused\n", r.ok, float64(r.ok)/r.elapsed.Seconds(), r.unknown, r.refused)
 	for _, kind := range slices.Sorted(maps.Keys(r.counts)) {
 		n := r.counts[kind]

@@ -32,6 +32,7 @@ func spareFault(c *harness.Cluster, network *netfault.Network) fault {
 func startSpare(c *harness.Cluster, network *netfault.Network, id string, flags ...string) *harness.Node {
 	c.T.Helper()
 	n := harness.NewNode(c.T, c.Dir, id, flags...)
+	n.Follow(c.Checklist)
 	n.Flags = append(n.Flags, harness.PutOnNetwork(network, n)...)
 	var gossips []string
 	for _, other := range c.Nodes {
@@ -68,7 +69,8 @@ func removeSpare(c *harness.Cluster, spare *harness.Node) {
 		return err
 	})
 	harness.Eventually(c.T, harness.ReadyTimeout, spare.ID+" is removed", func() error {
-		o := harness.RunCLI(c.T, harness.ReadyTimeout, "cluster", "remove", spare.ID, "--addr", c.AddrList())
+		remove := []string{"cluster", "remove", spare.ID, "--addr", c.AddrList()}
+		o := harness.RunCLI(c.T, harness.ReadyTimeout, append(remove, c.Checklist.OperatorFlags()...)...)
 		in, err := isMember()
 		if err == nil && in {
 			err = fmt.Errorf("it is a member still: %v", o)

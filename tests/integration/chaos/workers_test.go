@@ -3,7 +3,6 @@ package chaos
 import (
 	"encoding/json"
 	"fmt"
-	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -50,7 +49,8 @@ func (x *chaos) failed(node int, from, to time.Time) bool {
 
 // startWorkers starts the workers of one segment.
 func (x *chaos) startWorkers() *workload.Workers {
-	o := workload.Options{Addrs: x.fleet.addrs(), Dial: new(net.Dialer).DialContext, Pace: 15 * time.Millisecond}
+	o := x.fleet.workloadOptions()
+	o.Pace = 15 * time.Millisecond
 	w := workload.StartWorkers(strconv.Itoa(x.report.comparisons), o, x.rng)
 	x.t.Cleanup(w.Stop)
 	return w
