@@ -56,7 +56,10 @@ var libraries = [...]library{
 	},
 }
 
-// settings returns the code that the manual has for the library.
+// secureSettings matches the statement of the manual's code that has TLS and the login.
+var secureSettings = regexp.MustCompile(`(?ms)^secure = \{.*?\}$`)
+
+// settings returns the code that the manual has for the library, without TLS and a login.
 func (l library) settings() ([]byte, error) {
 	page, err := os.ReadFile(manual)
 	if err != nil {
@@ -66,7 +69,7 @@ func (l library) settings() ([]byte, error) {
 	if block == nil {
 		return nil, fmt.Errorf("%s has no settings for %s", manual, l.name)
 	}
-	return block[1], nil
+	return secureSettings.ReplaceAll(block[1], []byte("secure = {}")), nil
 }
 
 // app is the producer and the supervised workers of one library on one store.

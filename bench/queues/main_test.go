@@ -51,7 +51,7 @@ func TestManualNamesTheServersOfTheNetwork(t *testing.T) {
 	t.Chdir("..")
 	for _, l := range libraries {
 		code, err := l.settings()
-		for _, want := range []string{host(0).ip(), sentinelPort, "mymaster"} {
+		for _, want := range []string{host(0).ip(), sentinelPort, "mymaster", "secure = {}\nnodes = "} {
 			if !strings.Contains(string(code), want) {
 				t.Errorf("the settings for %s lack %s: %v", l.name, want, err)
 			}

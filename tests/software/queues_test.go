@@ -21,7 +21,7 @@ import (
 )
 
 // queueProgram is a job queue with a real worker. Both of its commands run in testdata, with the
-// node's URL in NODE.
+// node's URL in NODE. With TLS, NODE_QUERY has what Python's libraries need after the database.
 //
 // The producer reads the names of jobs, and repeats each name when its job is enqueued. At the end
 // of its input, it checks the results, and what the queue's dashboard shows. The worker adds a
@@ -38,11 +38,11 @@ type queueProgram struct {
 var queuePrograms = []queueProgram{
 	{"Sidekiq", 1, "sidekiq --require ./sidekiq_jobs.rb --concurrency 4", "ruby sidekiq_jobs.rb"},
 	{"Celery", 2, "/usr/bin/python3 -m celery --app celery_jobs worker --concurrency 2", "/usr/bin/python3 celery_jobs.py"},
-	{"RQ", 4, "rq worker --with-scheduler --url $NODE/4", "/usr/bin/python3 rq_jobs.py"},
+	{"RQ", 4, "rq worker --with-scheduler --url $NODE/4$NODE_QUERY", "/usr/bin/python3 rq_jobs.py"},
 }
 
-// redeliver is the manual's setting for the queues of these programs.
-const redeliver = "RAFTCASK_REDELIVER=queue:*,celery*,rq:queue:*"
+// user returns the name of the program's user in docs/queues.md.
+func (p queueProgram) user() string { return strings.ToLower(p.name) }
 
 func connect(t *testing.T, addr string) *goredis.Client {
 	client := goredis.NewClient(&goredis.Options{Addr: addr})
@@ -57,6 +57,11 @@ func findRoles(t *testing.T, addrs []string) (leader, follower *goredis.Client) 
 	for _, addr := range addrs {
 		clients = append(clients, connect(t, addr))
 	}
+	return rolesOf(t, clients)
+}
+
+func rolesOf(t *testing.T, clients []*goredis.Client) (leader, follower *goredis.Client) {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	if err := poll(ctx, func() error {
@@ -89,6 +94,7 @@ type queueRun struct {
 	queueProgram
 	t         *testing.T
 	dir, addr string
+	env       []string // overrides the variables for a bare server
 	producer  *process
 	worker    *process
 	in        io.WriteCloser // of the producer
@@ -138,6 +144,7 @@ func (r *queueRun) command(line string, log *os.File) *exec.Cmd {
 	cmd := exec.CommandContext(r.t.Context(), "sh", "-c", "exec "+line)
 	cmd.Dir, cmd.Stderr = "testdata", log
 	cmd.Env = append(os.Environ(), "NODE=redis://"+r.addr, "DONE="+r.dir, "PYTHONDONTWRITEBYTECODE=1")
+	cmd.Env = append(cmd.Env, r.env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	return cmd
 }

@@ -21,19 +21,21 @@ import (
 // of the Sentinels. Celery asks the Redis ports, and the other programs ask the Sentinel ports.
 func TestWorkersWithThePrintedSettingsOutliveTheirMachine(t *testing.T) {
 	t.Parallel()
-	addrs := startCluster(t, redeliver)
-	leader, follower := findRoles(t, addrs)
+	c := startChecklistCluster(t)
+	leader, follower := c.findRoles()
+	addrs := slices.Clone(c.addrs)
 	first := slices.Index(addrs, leader.Options().Addr)
 	addrs[0], addrs[first] = addrs[first], addrs[0]
 	f := &fleet{t: t, own: leader}
 	for _, p := range queuePrograms {
 		sentinels := addrs
 		if p.name != "Celery" {
-			sentinels = sentinelPorts(t, addrs)
+			sentinels = sentinelPorts(t, leader, addrs)
 		}
-		f.queues = append(f.queues, startQueue(t, p.withPrintedSettings(t, sentinels), follower.Options().Addr))
+		f.queues = append(f.queues, c.startQueue(p.withPrintedSettings(t, sentinels), follower.Options().Addr))
 	}
 	f.each("the start", f.queues, func(q *queueRun) error { return errors.Join(q.produce(3, plainKind), q.await(q.enqueued)) })
+	checkNothingDenied(t, leader)
 
 	f.idle("the loss of their machine", func() {
 		f.loseMachine(f.pid(leader))
@@ -50,22 +52,23 @@ func TestBusyWorkersLoseNoJobWhenTheirNodeIsKilled(t *testing.T) {
 	t.Parallel()
 	const kills = 3
 	backlogs := map[string]int{"Sidekiq": 200, "Celery": 30, "RQ": 6}
-	addrs := startCluster(t, redeliver)
+	c := startChecklistCluster(t)
 	f := &fleet{t: t}
-	f.own, _ = findRoles(t, addrs)
+	f.own, _ = c.findRoles()
 	for _, p := range queuePrograms {
-		p = p.withPrintedSettings(t, addrs)
+		p = p.withPrintedSettings(t, c.addrs)
 		switch p.name {
 		case "Sidekiq": // with more threads, most kills meet a pop
 			p.worker += " --concurrency 25"
 		case "RQ": // the manual asks for a supervisor
 			p.worker = `sh -c 'while :; do "$@"; done' supervisor ` + p.worker
 		}
-		f.queues = append(f.queues, startQueue(t, p, addrs[0]))
+		f.queues = append(f.queues, c.startQueue(p, c.addrs[0]))
 	}
 	for range kills {
 		f.each("a backlog", f.queues, func(q *queueRun) error { return f.holdBacklog(q, backlogs[q.name]) })
-		f.own, _ = findRoles(t, addrs)
+		f.each("the start of a job", f.queues[2:], (*queueRun).awaitHeldJob)
+		f.own, _ = c.findRoles()
 		f.each("the release", f.queues, func(q *queueRun) error { return os.Remove(filepath.Join(q.dir, "hold")) })
 		f.each("half of the backlog", f.queues[:1], func(q *queueRun) error {
 			middle := len(q.enqueued) - backlogs[q.name]/2
@@ -89,6 +92,13 @@ func (f *fleet) holdBacklog(q *queueRun, n int) error {
 		q.await(q.enqueued[len(q.enqueued)-1:]),
 		os.WriteFile(filepath.Join(q.dir, "hold"), nil, 0o600),
 		f.poll(func(context.Context) error { return q.produce(n, busyKind) }))
+}
+
+// awaitHeldJob waits until a job of RQ waits for the release, and so keeps touching the file "held".
+// RQ forks and connects anew for each job, which may take over a second beside busy producers. A kill
+// after that second loses the job ("Limits of redelivery" in docs/queues.md).
+func (r *queueRun) awaitHeldJob() error {
+	return errors.Join(os.RemoveAll(filepath.Join(r.dir, "held")), r.await([]string{"held"}))
 }
 
 // withPrintedSettings returns the program as docs/queues.md sets it up.

@@ -14,9 +14,9 @@ import (
 )
 
 // sentinelPorts returns the address of the Sentinel port of each node.
-func sentinelPorts(t *testing.T, addrs []string) []string {
+func sentinelPorts(t *testing.T, node *goredis.Client, addrs []string) []string {
 	t.Helper()
-	ports, node := make([]string, len(addrs)), connect(t, addrs[0])
+	ports := make([]string, len(addrs))
 	f := &fleet{t: t}
 	if err := f.poll(func(ctx context.Context) error {
 		var status struct {
@@ -52,7 +52,7 @@ func TestSetUpsOfTheManualFindTheMaster(t *testing.T) {
 	t.Parallel()
 	addrs := startCluster(t)
 	leader, _ := findRoles(t, addrs)
-	ports := sentinelPorts(t, addrs)
+	ports := sentinelPorts(t, leader, addrs)
 	ports[0] = rig.FreeAddr(t)
 	if err := leader.Do(t.Context(), "ACL", "SETUSER", "default", ">secret").Err(); err != nil {
 		t.Fatal(err)

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/raftcask/raftcask/internal/rig/checklist"
 )
 
 // TestWorkersLiveThroughRestartsAndCrashes runs all queues side by side, with the address of one
@@ -25,26 +27,27 @@ import (
 // worker exits when it cannot connect, also beside Redis.
 func TestWorkersLiveThroughRestartsAndCrashes(t *testing.T) {
 	t.Parallel()
-	addrs := startCluster(t, redeliver)
-	leader, own := findRoles(t, addrs)
+	c := startChecklistCluster(t)
+	leader, own := c.findRoles()
 	f := &fleet{t: t, own: own}
-	for _, addr := range addrs {
+	for _, addr := range c.addrs {
 		if addr != own.Options().Addr {
-			f.others = append(f.others, connect(t, addr))
+			f.others = append(f.others, c.connect(addr))
 		}
 	}
 	for _, p := range queuePrograms {
-		f.queues = append(f.queues, startQueue(t, p, own.Options().Addr))
+		f.queues = append(f.queues, c.startQueue(p, own.Options().Addr))
 	}
 
 	f.busy("kill -9 of the leader", f.queues, func() { f.restart(leader, syscall.SIGKILL) })
 	f.loseMajority()
-	checkPatroni := startPatroni(t, own.Options().Addr)
+	checkPatroni := startPatroni(t, own.Options().Addr, c.files.CA)
 	f.busy("a rolling restart of the other nodes", f.queues, func() {
 		for _, node := range f.others {
 			f.restart(node, syscall.SIGTERM)
 		}
 	})
+	checkNothingDenied(t, own)
 	f.idle("a restart of their node", func() { f.restart(own, syscall.SIGTERM) })
 	checkPatroni()
 	for _, q := range f.queues {
@@ -52,6 +55,7 @@ func TestWorkersLiveThroughRestartsAndCrashes(t *testing.T) {
 	}
 	f.idle("kill -9 of their node", func() { f.restart(own, syscall.SIGKILL) })
 	f.each("the end", f.queues, (*queueRun).finish)
+	checkNothingDenied(t, own)
 }
 
 // fleet is a cluster with the workers on it.
@@ -189,10 +193,11 @@ func (f *fleet) poll(check func(context.Context) error) error {
 
 // startPatroni starts a primary that renews its lock through a node. check ends it, and fails the
 // test if any renewal has failed.
-func startPatroni(t *testing.T, addr string) (check func()) {
+func startPatroni(t *testing.T, addr, ca string) (check func()) {
 	t.Helper()
 	resp := netip.MustParseAddrPort(addr)
-	cmd := exec.CommandContext(t.Context(), "/usr/bin/python3", "testdata/patronileader.py", fmt.Sprintf("%v:%d", resp.Addr(), resp.Port()+1000))
+	web, token := fmt.Sprintf("%v:%d", resp.Addr(), resp.Port()+1000), checklist.User+":"+checklist.Password
+	cmd := exec.CommandContext(t.Context(), "/usr/bin/python3", "testdata/patronileader.py", web, ca, token)
 	cmd.Env = slices.DeleteFunc(cmd.Environ(), func(v string) bool { return strings.HasPrefix(v, "CONSUL_") })
 	var stderr strings.Builder
 	cmd.Stderr = &stderr

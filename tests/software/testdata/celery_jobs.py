@@ -16,7 +16,8 @@ gc.disable()
 if "SETTINGS" in os.environ:
     app = runpy.run_path(os.environ["SETTINGS"])["app"]
 else:
-    app = Celery("celery_jobs", broker=os.environ["NODE"] + "/2", backend=os.environ["NODE"] + "/3")
+    node, query = os.environ["NODE"], os.environ.get("NODE_QUERY", "")
+    app = Celery("celery_jobs", broker=f"{node}/2{query}", backend=f"{node}/3{query}")
 
 
 @app.task(bind=True, name="job")
@@ -58,5 +59,6 @@ elif __name__ == "__main__":
             print(f"failed: {e!r}", flush=True)
 
     for name, result in results.items():
-        assert result.get(timeout=30) == name
+        # Once Celery has rebuilt its subscriptions, get() idles for a second even if the result is there.
+        assert (result.result if result.ready() else result.get(timeout=30)) == name
     assert app.control.ping(timeout=30, limit=1), "the worker does not answer"

@@ -1,4 +1,4 @@
-"""Argument: the HTTP address of a node.
+"""Arguments: the HTTPS address of a node, the file of its certificate's authority, and a token.
 
 A primary of Patroni, at its default settings, renews its lock until its input ends. See
 workers_test.go.
@@ -16,6 +16,7 @@ logging.getLogger("patroni.utils").setLevel(logging.DEBUG)
 
 def member(name):
     return Consul({"name": name, "scope": "pg", "namespace": "/service", "host": sys.argv[1],
+                   "scheme": "https", "verify": True, "cacert": sys.argv[2], "token": sys.argv[3],
                    "ttl": 30, "loop_wait": 10, "retry_timeout": 10})
 
 

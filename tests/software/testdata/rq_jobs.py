@@ -19,6 +19,7 @@ def job(name):
         raise RuntimeError("the first attempt fails")
     if name.startswith("busy"):
         while Path(os.environ["DONE"], "hold").exists():
+            Path(os.environ["DONE"], "held").touch()
             time.sleep(0.02)
         time.sleep(random.uniform(0.01, 0.03))
     with Path(os.environ["DONE"], name).open("a") as runs:
@@ -27,7 +28,7 @@ def job(name):
 
 
 if __name__ == "__main__":
-    url = os.environ["NODE"] + "/4"
+    url = os.environ["NODE"] + "/4" + os.environ.get("NODE_QUERY", "")
     connection = runpy.run_path(os.environ["SETTINGS"])["connection"] if "SETTINGS" in os.environ else Redis.from_url(url)
     queue, jobs = Queue(connection=connection), {}
     for line in sys.stdin:

@@ -5,8 +5,9 @@ require "sidekiq/api"
 if ENV["SETTINGS"]
   load ENV["SETTINGS"]
 else
-  Sidekiq.configure_client { |config| config.redis = { url: "#{ENV['NODE']}/1" } }
-  Sidekiq.configure_server { |config| config.redis = { url: "#{ENV['NODE']}/1" } }
+  redis = { url: "#{ENV['NODE']}/1", ssl_params: { ca_file: ENV["REDIS_CA"] } }
+  Sidekiq.configure_client { |config| config.redis = redis }
+  Sidekiq.configure_server { |config| config.redis = redis }
 end
 Sidekiq.configure_server { |config| config.options[:poll_interval_average] = 0.2 } # for scheduled jobs and retries
 
