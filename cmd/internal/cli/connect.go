@@ -87,6 +87,7 @@ func (c *Connection) load(cmd *cobra.Command) error {
 	userGiven, passwordGiven := f.Changed("user"), f.Changed("password-file")
 	if on := ComputerOf(cmd.Context()); !on.IsReal() { // it lacks the variables and the files of this machine
 		c.dialer = func(ctx context.Context, _, addr string) (net.Conn, error) { return on.Network.Dial(ctx, addr) }
+		c.password.Text = url.Password
 		return nil
 	}
 	env, err := input.ClientEnv()
