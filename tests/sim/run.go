@@ -41,6 +41,7 @@ func (p program) run(search context.Context, seed uint64, keepLog bool) (outcome
 	var log bytes.Buffer
 	cmd := exec.CommandContext(ctx, p.path, "-test.run=^TestRun$")
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=off", "GODEBUG=asyncpreemptoff=1,gcshrinkstackoff=1", fmt.Sprintf("%s=%d", report.SeedVariable, seed))
+	cmd.Env = append(cmd.Env, "TMPDIR="+filepath.Dir(p.path))                // a run that panics leaves files behind
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints the goroutines
 	cmd.Stderr, cmd.WaitDelay = &log, 10*time.Second
 	if err := p.countInto(cmd, seed); err != nil {

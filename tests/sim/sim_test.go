@@ -57,40 +57,42 @@ func TestSeedsThatOnceFailed(t *testing.T) {
 	}
 }
 
+// A seed with report.Bare has failed on a bare cluster, and might choose the other by itself.
 var keptSeeds = map[string]uint64{
-	"a serializable read misses the client's own write": report.Broad + 1,
-	"an outage closes a watch for good":                 report.Broad + 4,
-	"followers cannot connect to their leader":          report.Broad + 10,
-	"a rebooted leader does not reset a write":          report.Broad + 614595686763,
-	"a holder that is cut off from the leader gives up": report.Broad + 847155236379,
-	"a slow disk ends its node":                         report.Broad + 1011,
-	"a slow leader refuses a worker":                    report.Broad + 730551207,
-	"a rebooted leader is elected again":                report.Broad + 673643466675,
-	"a distant node that lags refuses a renewal":        report.Broad + 864413552051,
-	"a slow leader delays its distant successor":        report.Broad + 864413552160,
-	"a job from a full disk is lost with its leader":    report.Broad + 864413552442,
-	"a checker misses the stalls of a distant leader":   report.Broad + 261652002019, // also: a central leader that gets no large packets stays
-	"a busy leader that gets no large packets stays":    report.Broad + 616567816238,
-	"a follower's small write waits for its users":      report.Broad + 371735296913,
-	"a follower's hang delays the end of a lease":       report.Broad + 895224859695,
-	"disks become slow during a rotation":               328,
-	"a closed watch stays in memory":                    861,
-	"slow disks delay the return of a job":              143922116024,
-	"a lost answer ends the hold of ONCE early":         5173,
-	"a job returns when the leading zone is cut off":    3333527668,
-	"a deposed leader's refusal keeps a member unready": 836194330065,
+	"a serializable read misses the client's own write": report.Bare + report.Broad + 1,
+	"an outage closes a watch for good":                 report.Bare + report.Broad + 4,
+	"followers cannot connect to their leader":          report.Bare + report.Broad + 10,
+	"a rebooted leader does not reset a write":          report.Bare + report.Broad + 614595686763,
+	"a holder that is cut off from the leader gives up": report.Bare + report.Broad + 847155236379,
+	"a slow disk ends its node":                         report.Bare + report.Broad + 1011,
+	"a slow leader refuses a worker":                    report.Bare + report.Broad + 730551207,
+	"a rebooted leader is elected again":                report.Bare + report.Broad + 673643466675,
+	"a distant node that lags refuses a renewal":        report.Bare + report.Broad + 864413552051,
+	"a slow leader delays its distant successor":        report.Bare + report.Broad + 864413552160,
+	"a job from a full disk is lost with its leader":    report.Bare + report.Broad + 864413552442,
+	"a checker misses the stalls of a distant leader":   report.Bare + report.Broad + 261652002019, // also: a central leader that gets no large packets stays
+	"a busy leader that gets no large packets stays":    report.Bare + report.Broad + 616567816238,
+	"a follower's small write waits for its users":      report.Bare + report.Broad + 371735296913,
+	"a follower's hang delays the end of a lease":       report.Bare + report.Broad + 895224859695,
+	"disks become slow during a rotation":               report.Bare + 328,
+	"a closed watch stays in memory":                    report.Bare + 861,
+	"slow disks delay the return of a job":              report.Bare + 143922116024,
+	"a lost answer ends the hold of ONCE early":         report.Bare + 5173,
+	"a job returns when the leading zone is cut off":    report.Bare + 3333527668,
+	"a deposed leader's refusal keeps a member unready": report.Bare + 836194330065,
 }
 
 func TestSeedGivesTheSameTrace(t *testing.T) {
 	if !built.exact {
 		t.Fatal("the changes of the runtime do not fit this Go: adapt package goruntime")
 	}
+	const first = 102 // it has the checklist's cluster, and the next seed a bare one
 	traces := make([]string, 2**replays)
 	t.Run("runs", func(t *testing.T) {
 		for i := range traces {
 			t.Run(strconv.Itoa(i), func(t *testing.T) {
 				t.Parallel()
-				o, err := built.run(t.Context(), uint64(101+i/2), false)
+				o, err := built.run(t.Context(), uint64(first+i/2), false)
 				if traces[i] = o.Trace; err != nil || o.Trace == "" {
 					t.Errorf("%v\n%s", err, o.failure())
 				}
@@ -99,7 +101,7 @@ func TestSeedGivesTheSameTrace(t *testing.T) {
 	})
 	for i := 0; i < len(traces); i += 2 {
 		if traces[i] != traces[i+1] || i > 0 && traces[i] == traces[i-2] {
-			t.Errorf("seed %d: the traces are %s and %s, of %q", 101+i/2, traces[i], traces[i+1], traces)
+			t.Errorf("seed %d: the traces are %s and %s, of %q", first+i/2, traces[i], traces[i+1], traces)
 		}
 	}
 }

@@ -9,8 +9,8 @@ import (
 )
 
 // Connection says which replies one connection must get to WATCH, UNWATCH, MULTI, EXEC, DISCARD,
-// SELECT and RESET, and to GET, SET and DEL between them. It takes any other command for unknown.
-// It shares no code with the product.
+// SELECT, RESET and AUTH, and to GET, SET and DEL between them. It takes any other command for
+// unknown. It shares no code with the product.
 type Connection struct {
 	values  map[place]string
 	db      string
@@ -69,6 +69,8 @@ func (c *Connection) answer(args []string, gotNil bool) any {
 			return harness.OK
 		}
 		return c.exec(gotNil)
+	case "AUTH": // only after RESET
+		return harness.OK
 	case "RESET":
 		c.endTransaction()
 		c.db = "0"

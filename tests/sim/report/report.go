@@ -11,6 +11,8 @@ const (
 	// Broad plus a number is a seed with a broad plan: the one that the number would have without
 	// a focus.
 	Broad uint64 = 1e15
+	// Bare plus a seed is that seed on a bare cluster, even if it would choose the checklist's.
+	Bare uint64 = 1e16
 	// Marker stands in the standard output of a run, before a Run in JSON.
 	Marker = "\nreport: "
 )

@@ -6,7 +6,6 @@ package world
 
 import (
 	"bufio"
-	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -90,7 +89,7 @@ func (t *caches) someChange() []string {
 
 // writeAndAudit uses one node until that fails.
 func (t *caches) writeAndAudit() {
-	c, err := dialPushes(t.desk.Dial, t.anyMachine())
+	c, err := dialPushes(t.desk.asOperator(), t.anyMachine()) // for FLUSHDB
 	if err != nil {
 		return
 	}
@@ -140,12 +139,12 @@ func (t *caches) cache() {
 	c := &cache{caches: t, node: t.anyMachine(), values: map[string]*cacheEntry{}, prompt: time.Now()}
 	defer c.invalidate(nil)
 	var err error
-	if c.data, err = dialPushes(t.net.Dial, c.node); err != nil {
+	if c.data, err = dialPushes(t.net, c.node); err != nil {
 		return
 	}
 	defer c.data.close()
 	if c.news = c.data; oneIn(3) {
-		if c.news, err = dialPushes(t.net.Dial, c.node); err != nil {
+		if c.news, err = dialPushes(t.net, c.node); err != nil {
 			return
 		}
 		defer c.news.close()
@@ -309,12 +308,9 @@ type pushConn struct {
 	delayed    time.Time // when the last reply came that had taken long
 }
 
-func dialPushes(dial func(context.Context, string) (net.Conn, error), m *machine) (c *pushConn, err error) {
+func dialPushes(from dialer, m *machine) (c *pushConn, err error) {
 	c = &pushConn{invalidate: func([]any) {}}
-	err = within(time.Second, func(ctx context.Context) error {
-		c.conn, err = dial(ctx, m.at(respPort))
-		return err
-	})
+	c.conn, err = from.dialRedis(m.at(respPort), 10*time.Second)
 	c.in = bufio.NewReader(c.conn)
 	return c, err
 }

@@ -114,7 +114,7 @@ func (w *world) doChore(c chore) bool {
 }
 
 func (w *world) tryChore(c chore) (last string, err error) {
-	conn := plain{net: w.desk, addr: w.anyMachine().at(respPort)}
+	conn := plain{net: w.desk.asOperator(), addr: w.anyMachine().at(respPort)}
 	defer conn.close()
 	for _, args := range append([][]string{{"SELECT", strconv.Itoa(choresDatabase)}}, c.commands...) {
 		reply, err := conn.do(time.Minute, args...)

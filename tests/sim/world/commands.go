@@ -42,6 +42,8 @@ type flushes struct {
 }
 
 func sendCommands(p *program) {
+	p.net = p.net.asOperator() // FLUSHALL, KEYS, SORT and RESTORE are in @dangerous
+
 	if oneIn(4) { // beside etcd's keys, FLUSHALL takes another way
 		_, _ = p.sendOne(etcdArgs(&mvcc.Request{Verb: mvcc.Put, Span: mvcc.Span{Key: []byte("beside")}})) // either way is right
 	}

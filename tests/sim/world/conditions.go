@@ -5,7 +5,6 @@ package world
 // hits.
 
 import (
-	"context"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -13,7 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/sys/network/simnet"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
@@ -208,7 +206,7 @@ func (p *program) conditionsOf(while time.Duration, uses nodes, writes bool) con
 
 // plain is a connection to one node's Redis port. It connects again after an error.
 type plain struct {
-	net  *simnet.Process
+	net  dialer
 	addr string
 	conn *harness.Redis
 }
@@ -229,9 +227,7 @@ func (c *plain) do(timeout time.Duration, args ...string) (reply any, err error)
 // open connects if need be, and sets the deadline.
 func (c *plain) open(timeout time.Duration) error {
 	if c.conn == nil {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		defer cancel()
-		conn, err := c.net.Dial(ctx, c.addr)
+		conn, err := c.net.dialRedis(c.addr, timeout)
 		if err != nil {
 			return err
 		}

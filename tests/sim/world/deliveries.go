@@ -56,7 +56,7 @@ func (p *program) startWorkers() *workers {
 }
 
 func (p *program) newWorkers() *workers {
-	o := workload.Options{Addrs: p.addrs(respPort), Dial: p.net.DialContext, Pace: 150 * time.Millisecond}
+	o := p.net.workloadOptions(150 * time.Millisecond)
 	return &workers{p, workload.StartWorkers(strings.ReplaceAll(p.name, " ", "-"), o, rand.New(rand.NewPCG(rand.Uint64(), 0)))}
 }
 

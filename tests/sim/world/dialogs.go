@@ -24,6 +24,9 @@ var (
 	dialogWord = regexp.MustCompile(`"[^"]*"|\S+`)
 )
 
+// sentinelClient names the connection of a dialog to a Sentinel port.
+const sentinelClient = "sentinel"
+
 // dialog ends at the first refusal or lost reply.
 type dialog struct {
 	*program
@@ -61,7 +64,14 @@ func (d *dialog) play(line string) bool {
 	parts := dialogLine.FindStringSubmatch(line)
 	fill := strings.NewReplacer(d.variables...)
 	onlyIfCalm, want := parts[3] == "~", fill.Replace(parts[4])
-	reply, err := d.speak(parts[1], parts[2], fill)
+	who := parts[1]
+	if d.plan.checklist && strings.HasPrefix(parts[2], " SENTINEL ") {
+		who = sentinelClient
+	}
+	if d.plan.checklist && strings.HasPrefix(parts[2], " CLUSTER ") {
+		want = "!ERR *cluster support disabled*"
+	}
+	reply, err := d.speak(who, parts[2], fill)
 	got := fmt.Sprint(reply)
 	d.say("%s:%s: %.200q %v", parts[1], parts[2], got, err)
 	if err != nil || refusal.CauseOf(got) != refusal.None {
@@ -73,7 +83,7 @@ func (d *dialog) play(line string) bool {
 	right := replyMatches(reply, want)
 	was := d.conditionsSince(d.began)
 	if d.objects(rightDialogs, !right, onlyIfCalm && was.Trouble || was.Leaving || d.timeWasInDoubt(d.began)) {
-		d.object(rightDialogs, "%s: the reply at %s is %.300q", line, d.connections[parts[1]].addr, got)
+		d.object(rightDialogs, "%s: the reply at %s is %.300q", line, d.connections[who].addr, got)
 	}
 	return right
 }
@@ -81,7 +91,13 @@ func (d *dialog) play(line string) bool {
 func (d *dialog) speak(who, text string, fill *strings.Replacer) (reply any, err error) {
 	c := d.connections[who]
 	if c == nil {
-		c = &plain{net: d.net, addr: d.anyMachine().at(respPort)}
+		m := d.anyMachine()
+		c = &plain{net: d.net, addr: m.at(respPort)}
+		if who == sentinelClient {
+			c.addr = m.sentinelAddr()
+		} else if who == strings.ToUpper(who) {
+			c.net = d.net.asOperator()
+		}
 		d.connections[who] = c
 	}
 	var args []string

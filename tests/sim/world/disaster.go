@@ -341,7 +341,7 @@ func (d *disaster) dismiss(ghost *machine) error {
 	d.reach(oldNodeBack)
 	time.Sleep(2*time.Second + upTo(3*time.Second))
 	for _, args := range [][]string{{"GET", scribbled[0]}, {"SET", scribbled[0], "ghost"}} {
-		reply, answered := workload.Ask(d.desk.DialContext, ghost.at(respPort), 2*time.Second, args...)
+		reply, answered := d.desk.ask(ghost, 2*time.Second, args...)
 		if _, refused := reply.(harness.RedisError); answered && !refused {
 			return fmt.Errorf("%s has its old directory, and answers %q with %v", ghost.name, args, reply)
 		}

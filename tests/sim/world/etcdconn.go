@@ -9,47 +9,65 @@ import (
 	"errors"
 	"io"
 	"math/rand/v2"
-	"net"
 	"net/http"
 	"path"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
-
-	"github.com/raftcask/raftcask/internal/sys/network/simnet"
 )
 
 // etcdConn is a connection to one node, by gRPC or through the JSON gateway.
 type etcdConn struct {
-	grpc.ClientConnInterface
+	calls  grpc.ClientConnInterface
+	token  string // for the calls that bring none
 	to     *machine
 	isJSON bool
 	close  func()
 }
 
-func dialGRPC(m *machine, dial func(context.Context, string) (net.Conn, error)) etcdConn {
+func dialGRPC(from dialer, m *machine, more ...grpc.DialOption) etcdConn {
 	retry := backoff.DefaultConfig
 	retry.MaxDelay = time.Second
-	c := must(grpc.NewClient("passthrough:///"+m.at(etcdPort),
-		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(dial), grpc.WithNoProxy(),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: 2 * time.Second})))
-	return etcdConn{c, m, false, func() { _ = c.Close() }} // it fails only if it is closed
+	options := []grpc.DialOption{
+		grpc.WithTransportCredentials(from.grpcCredentials()), grpc.WithContextDialer(from.process.Dial), grpc.WithNoProxy(),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: 2 * time.Second}),
+	}
+	c := must(grpc.NewClient("passthrough:///"+m.at(etcdPort), append(options, more...)...))
+	return etcdConn{c, from.etcdToken, m, false, func() { _ = c.Close() }} // it fails only if it is closed
 }
 
 // dialEtcd takes the gateway one time in four.
-func dialEtcd(from *simnet.Process, m *machine) etcdConn {
+func dialEtcd(from dialer, m *machine) etcdConn {
 	if rand.IntN(4) > 0 {
-		return dialGRPC(m, from.Dial)
+		return dialGRPC(from, m)
 	}
-	web := &http.Client{Transport: &http.Transport{DialContext: from.DialContext}}
-	return etcdConn{gateway{web, "http://" + m.at(etcdPort) + "/v3/"}, m, true, web.CloseIdleConnections}
+	web := &http.Client{Transport: from.httpTransport()}
+	return etcdConn{gateway{web, from.url(m.at(etcdPort)) + "/v3/"}, from.etcdToken, m, true, web.CloseIdleConnections}
+}
+
+func (c etcdConn) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
+	return c.calls.Invoke(c.withToken(ctx), method, request, response, options...)
+}
+
+func (c etcdConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
+	return c.calls.NewStream(c.withToken(ctx), desc, method, options...)
+}
+
+func (c etcdConn) withToken(ctx context.Context) context.Context {
+	if c.token == "" {
+		return ctx
+	}
+	if headers, _ := metadata.FromOutgoingContext(ctx); headers[rpctypes.TokenFieldNameGRPC] != nil {
+		return ctx
+	}
+	return metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, c.token)
 }
 
 // gateway makes the calls of gRPC as JSON. A stream can send only one request.

@@ -162,6 +162,7 @@ func (c etcdConn) rangeStream(ctx context.Context, r *pb.RangeRequest, _ ...grpc
 // readSnapshot answers a range from a snapshot. A file that cannot be read gives revision 0, to
 // which the ledger objects.
 func (c etcdConn) readSnapshot(ctx context.Context, r *pb.RangeRequest, _ ...grpc.CallOption) (*pb.RangeResponse, error) {
+	c.token = c.to.w.security.operator.etcdToken
 	stream, err := pb.NewMaintenanceClient(c).Snapshot(clientv3.WithRequireLeader(ctx), &pb.SnapshotRequest{})
 	var data []byte
 	for err == nil {
@@ -191,7 +192,7 @@ func (c etcdConn) readSnapshot(ctx context.Context, r *pb.RangeRequest, _ ...grp
 func (u *keyUsers) compareHashes(ctx context.Context, revision int64) {
 	var first *pb.HashKVResponse
 	for _, m := range u.machines {
-		c := dialEtcd(u.net, m)
+		c := dialEtcd(u.net.asOperator(), m)
 		sum, err := pb.NewMaintenanceClient(c).HashKV(ctx, &pb.HashKVRequest{Revision: revision})
 		switch c.close(); {
 		case err != nil:

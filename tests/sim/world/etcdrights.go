@@ -17,6 +17,7 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -40,14 +41,14 @@ func tryEtcdRights(p *program) {
 	p.repeat(10*time.Second, func() {
 		n++
 		var dialed atomic.Bool
-		name, admin := "tenant"+strconv.Itoa(n), dialGRPC(p.anyMachine(), p.net.Dial)
+		name, admin := "tenant"+strconv.Itoa(n), dialGRPC(p.net.asOperator(), p.anyMachine())
 		t := &rightsTrial{program: p, name: name, key: []byte(name + "/"), end: []byte(name + "0"), admin: pb.NewAuthClient(admin)}
-		t.conn = dialGRPC(p.anyMachine(), func(ctx context.Context, addr string) (net.Conn, error) {
+		t.conn = dialGRPC(p.net.asOperator(), p.anyMachine(), grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
 			if dialed.Swap(true) {
 				return nil, net.ErrClosed
 			}
-			return p.net.Dial(ctx, addr)
-		})
+			return p.net.process.Dial(ctx, addr)
+		}))
 		defer all(admin.close, t.conn.close)()
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()

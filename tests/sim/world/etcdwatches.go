@@ -19,7 +19,7 @@ import (
 // because a compaction would take the events that the ledger lacks.
 func (u *keyUsers) teach() {
 	const silence = 2500 * time.Millisecond
-	c := dialGRPC(u.anyMachine(), u.desk.Dial)
+	c := dialGRPC(u.desk, u.anyMachine())
 	defer c.close()
 	ctx, cancel := context.WithTimeout(context.Background(), upTo(time.Minute))
 	defer cancel()
@@ -123,7 +123,7 @@ func (u *keyUsers) compactAndReplay() {
 
 // replay watches from the first revision on, and then from the one that the node says it has.
 func (u *keyUsers) replay(m *machine) {
-	s := u.newStream(dialGRPC(m, u.net.Dial))
+	s := u.newStream(dialGRPC(u.net, m))
 	defer s.conn.close()
 	ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
 	defer cancel()

@@ -15,6 +15,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
+	"github.com/raftcask/raftcask/internal/rig/checklist"
 	"github.com/raftcask/raftcask/internal/server"
 	"github.com/raftcask/raftcask/internal/sys/host"
 	"github.com/raftcask/raftcask/internal/sys/network/simnet"
@@ -27,6 +28,8 @@ import (
 
 const (
 	respPort, httpPort, peerPort, gossipPort, etcdPort = 7379, 8379, 9379, 10379, 11379
+
+	sentinelPort = 26379 // only in the checklist's cluster
 
 	dataDir = "/data"
 
@@ -91,6 +94,14 @@ func newMachine(w *world, index int) *machine {
 }
 
 func (m *machine) at(port uint16) string { return netip.AddrPortFrom(m.addr, port).String() }
+
+// sentinelAddr returns where clients of Redis Sentinel ask the node.
+func (m *machine) sentinelAddr() string {
+	if m.w.plan.checklist {
+		return m.at(sentinelPort)
+	}
+	return m.at(respPort)
+}
 
 func (m *machine) isReplica() bool { return m.index >= m.w.plan.voters+m.w.plan.standbys }
 
@@ -182,8 +193,13 @@ func (p *process) configLocked() server.Config {
 	if p.settings.shipped {
 		cfg.Limits.SnapshotBytes, cfg.Limits.TrailingBytes, cfg.Engine.SegmentBytes, cfg.LeaderWait = 0, 0, 8<<20, shippedLeaderWait
 	}
+	queues := workload.ProtectedQueues
+	if plan.checklist {
+		p.w.security.configure(&cfg, address(sentinelPort))
+		queues += "," + checklist.Redeliver
+	}
 	if p.settings.redeliver {
-		*server.RedeliverOf(&cfg) = must(redeliver.ParsePatterns(workload.ProtectedQueues))
+		*server.RedeliverOf(&cfg) = must(redeliver.ParsePatterns(queues))
 	}
 	if plan.hostNames {
 		cfg.Peer.Advertise = fmt.Sprint(p.hostName(), ":", peerPort)

@@ -14,10 +14,10 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/rig/checklist"
 	"github.com/raftcask/raftcask/internal/server"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/tests/integration/harness"
-	"github.com/raftcask/raftcask/tests/internal/workload"
 	"github.com/raftcask/raftcask/transport"
 )
 
@@ -79,7 +79,9 @@ var commands = []command{
 // create starts the founders, creates the cluster, and adds the other nodes.
 func (w *world) create() bool {
 	secret := ""
-	if w.plan.secret {
+	if w.plan.checklist {
+		secret = checklist.Secret
+	} else if w.plan.secret {
 		secret = transport.NewSecret().Text()
 	}
 	for _, m := range w.machines {
@@ -99,13 +101,17 @@ func (w *world) create() bool {
 		m.locked(func() { m.settings.join, m.settings.founders = w.addrs(gossipPort), 0 })
 		m.holds.Store(0)
 	}
-	return w.await(comesBack, "all nodes have joined", func() error {
+	joined := w.await(comesBack, "all nodes have joined", func() error {
 		var status cluster.ClusterStatus
 		if err := w.askJSON(founders[0], &status, "RAFTCASK", "STATUS"); err != nil || status.Level < keyspace.KnownLevel-1 {
 			return errors.Join(err, fmt.Errorf("the feature level is %d", status.Level))
 		}
 		return w.allReady()
 	})
+	if !joined || !w.plan.checklist {
+		return joined
+	}
+	return w.await(comesBack, "the user of the programs is created", w.createUser)
 }
 
 // operate does one command after the other until the run ends.
@@ -135,7 +141,7 @@ func (w *world) operate() {
 
 // ask sends a command to a node, and returns the reply unless it is an error.
 func (w *world) ask(m *machine, args ...string) (any, error) {
-	reply, answered := workload.Ask(w.desk.DialContext, m.at(respPort), 10*time.Second, args...)
+	reply, answered := w.desk.asOperator().ask(m, 10*time.Second, args...)
 	if text, refused := reply.(harness.RedisError); refused || !answered {
 		return nil, fmt.Errorf("%s gave no result for %q: %s", m.name, args, string(text))
 	}
@@ -179,9 +185,11 @@ func (w *world) allReady() error { return w.ready(w.machines) }
 
 // ready asks /readyz of each machine.
 func (w *world) ready(machines []*machine) error {
-	web := http.Client{Transport: &http.Transport{DialContext: w.desk.DialContext, DisableKeepAlives: true}, Timeout: 3 * time.Second}
+	probes := w.desk.httpTransport()
+	probes.DisableKeepAlives = true
+	web := http.Client{Transport: probes, Timeout: 3 * time.Second}
 	for _, m := range machines {
-		answer, err := web.Get("http://" + m.at(httpPort) + "/readyz")
+		answer, err := web.Get(w.desk.url(m.at(httpPort)) + "/readyz")
 		if err != nil {
 			return err
 		}
@@ -197,11 +205,11 @@ func (w *world) ready(machines []*machine) error {
 // allNameTheLeader asks each node as a client of Sentinel does.
 func (w *world) allNameTheLeader() error {
 	for _, m := range w.machines {
-		c := plain{net: w.desk, addr: m.at(respPort)}
+		c := plain{net: w.desk, addr: m.sentinelAddr()}
 		reply, err := c.do(5*time.Second, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")
 		c.close()
 		named, _ := reply.([]any)
-		if leader := w.leader(); leader == nil || len(named) == 0 || named[0] != leader.addr.String() {
+		if leader := w.leader(); leader == nil || len(named) != 2 || fmt.Sprint(named[0], ":", named[1]) != leader.at(respPort) {
 			return errors.Join(fmt.Errorf("%s names %v", m.name, reply), err)
 		}
 	}
@@ -363,7 +371,7 @@ func (w *world) presentSecret() (secret string) {
 }
 
 func (w *world) flushOther() bool {
-	c := plain{net: w.desk, addr: w.anyMachine().at(respPort)}
+	c := plain{net: w.desk.asOperator(), addr: w.anyMachine().at(respPort)}
 	defer c.close()
 	fill := []string{"MSET"}
 	for i := range 10 << rand.IntN(9) {
@@ -379,7 +387,7 @@ func (w *world) flushOther() bool {
 
 func (w *world) compact() bool {
 	m := w.anyMachine()
-	c := newEtcd(w.desk, m.at(etcdPort))
+	c := newEtcd(w.desk.asOperator(), m.at(etcdPort))
 	defer func() { _ = c.Close() }() // no call is under way
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()

@@ -20,6 +20,7 @@ type plan struct {
 	voters, standbys, replicas int
 	byInit                     bool // the operator creates the cluster, not --bootstrap-expect
 	upgrade                    bool // the nodes begin one feature level below the highest
+	checklist                  bool // the cluster is that of the production checklist (access.go)
 	secret, readLease          bool
 	hostNames                  bool // the nodes advertise names for their peer ports
 	slowReads, fillsMemory     bool
@@ -49,12 +50,23 @@ type plan struct {
 
 func newPlan(seed uint64) plan {
 	p := broadPlan(seed % report.Broad)
-	if p.focus = focusOf(seed); p.focus != broad {
+	p.checklist = choosesChecklist(seed)
+	p.secret = p.secret || p.checklist
+	if p.focus = focusOf(seed % report.Bare); p.focus != broad {
 		p.narrow()
 		p.chooseChanges()
 	}
 	p.complete()
 	return p
+}
+
+// choosesChecklist is true for half of the seeds. The first hundred, with a focus or without, are
+// bare: "make bugs" relies on what they find, and TLS hides the messages that some faults wait for.
+func choosesChecklist(seed uint64) bool {
+	if seed >= report.Bare || seed%report.Broad < 100 {
+		return false
+	}
+	return rand.New(rand.NewPCG(seed%report.Broad, hashOf("checklist"))).IntN(2) == 0
 }
 
 func broadPlan(seed uint64) plan {
@@ -146,7 +158,7 @@ func (p *plan) timeMayBeLost() bool {
 }
 
 // redelivers reports whether the nodes have --redeliver.
-func (p *plan) redelivers() bool { return p.focus == onPrograms || p.focus == onEtcd }
+func (p *plan) redelivers() bool { return p.checklist || p.focus == onPrograms || p.focus == onEtcd }
 
 // hasLoad reports whether a program overloads the cluster on purpose.
 func (p *plan) hasLoad() bool {
@@ -169,7 +181,7 @@ func (p *plan) String() string {
 		on   bool
 		name string
 	}{
-		{p.upgrade, "upgrade"}, {p.secret, "secret"}, {p.readLease, "read leases"},
+		{p.checklist, "checklist"}, {p.upgrade, "upgrade"}, {p.secret, "secret"}, {p.readLease, "read leases"},
 		{p.hostNames, "host names"}, {p.slowReads, "slow reads"}, {p.hiccups > 0, "late packets"}, {p.fillsMemory, "full memory"},
 		{p.shrunk, "low thresholds"}, {p.longerLeases > 0, "long leases"},
 	} {

@@ -4,6 +4,7 @@ package world
 // node that then needs a snapshot. Only runs with a focus on commands or on etcd have them.
 
 import (
+	"bytes"
 	"context"
 	"math/rand/v2"
 	"net/netip"
@@ -125,6 +126,9 @@ func (w *world) waitAndLeave(m *machine, value string) {
 		request = someWait(key, request)
 	}
 	c := plain{net: w.crowd, addr: m.at(respPort)}
+	if bytes.Contains(request, harness.Encode("KEYS", "*")) {
+		c.net = c.net.asOperator()
+	}
 	defer c.close()
 	if c.open(stay) == nil {
 		_, _ = c.conn.Write(request) // the node may be down

@@ -2,6 +2,7 @@ package world
 
 import (
 	"context"
+	"crypto/tls"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -17,7 +18,6 @@ import (
 	"google.golang.org/grpc/backoff"
 
 	"github.com/raftcask/raftcask/client"
-	"github.com/raftcask/raftcask/internal/sys/network/simnet"
 )
 
 // kind is a model of a real program. It uses its library as the library's manual says, and treats
@@ -77,7 +77,7 @@ type program struct {
 	*world
 	name string
 	addr netip.Addr
-	net  *simnet.Process
+	net  dialer
 
 	cutsMu sync.Mutex
 	cuts   []*clientCut
@@ -93,7 +93,7 @@ func (w *world) startPrograms() {
 	redis.SetLogger(noLog{})
 	for i, k := range w.plan.programs {
 		addr := netip.AddrFrom4([4]byte{127, 0, 1, byte(i + 1)})
-		p := &program{world: w, name: k.name, addr: addr, net: w.net.Start(addr)}
+		p := &program{world: w, name: k.name, addr: addr, net: w.newDialer(addr)}
 		w.programs = append(w.programs, p)
 		k.start(p)
 	}
@@ -170,38 +170,47 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-func (p *program) newSDK() *client.Client {
-	return must(client.New(client.Options{Addrs: p.addrs(respPort), Dialer: p.net.DialContext}))
-}
+func (p *program) newSDK() *client.Client { return p.net.newSDK() }
 
 // etcdKeepAlive is how long etcd's client needs to notice a silent node.
 const etcdKeepAlive = 15 * time.Second
 
-func newEtcd(on *simnet.Process, addrs ...string) *clientv3.Client {
+func newEtcd(on dialer, addrs ...string) *clientv3.Client {
 	retry := backoff.DefaultConfig
 	retry.MaxDelay = 3 * time.Second
-	return must(clientv3.New(clientv3.Config{
+	c := must(clientv3.New(clientv3.Config{
 		Endpoints: addrs, Logger: zap.NewNop(), DialKeepAliveTime: etcdKeepAlive * 2 / 3, DialKeepAliveTimeout: etcdKeepAlive / 3,
+		TLS: on.TLS, Token: on.etcdToken,
 		DialOptions: []grpc.DialOption{
-			grpc.WithContextDialer(on.Dial), grpc.WithNoProxy(),
+			grpc.WithContextDialer(on.process.Dial), grpc.WithNoProxy(),
 			grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: 5 * time.Second}),
 		},
 	}))
+	// With a password, New would fail during an outage. From here on, the client logs in by itself.
+	c.Token, c.Username, c.Password = "", on.User, on.Password
+	return c
 }
 
 func (p *program) newConsul(m *machine, timeout time.Duration) *consul.Client {
-	web := &http.Client{Transport: &http.Transport{DialContext: p.net.DialContext, IdleConnTimeout: time.Minute}, Timeout: timeout}
-	return must(consul.NewClient(&consul.Config{Address: m.at(httpPort), Scheme: "http", HttpClient: web}))
+	transport := p.net.httpTransport()
+	transport.IdleConnTimeout = time.Minute
+	web := &http.Client{Transport: transport, Timeout: timeout}
+	return must(consul.NewClient(&consul.Config{Address: p.net.url(m.at(httpPort)), Token: p.net.consulToken(), HttpClient: web}))
 }
 
 // newRedis returns a client of one node. It does not hide errors by trying again.
 func (p *program) newRedis(m *machine, timeout time.Duration) *redis.Client {
 	return redis.NewClient(&redis.Options{
 		Addr: m.at(respPort), MaxRetries: -1, DialTimeout: time.Second, DialerRetries: 1, ReadTimeout: timeout,
+		Username: p.net.User, Password: p.net.Password,
 		Dialer: func(ctx context.Context, _, addr string) (net.Conn, error) {
 			ctx, cancel := context.WithTimeout(ctx, time.Second) // a subscription ignores DialTimeout
 			defer cancel()
-			return p.net.Dial(ctx, addr)
+			conn, err := p.net.process.Dial(ctx, addr)
+			if err != nil || p.net.TLS == nil {
+				return conn, err
+			}
+			return tls.Client(conn, p.net.TLS), nil // with a Dialer, go-redis ignores TLSConfig
 		},
 	})
 }

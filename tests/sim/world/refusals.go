@@ -3,11 +3,13 @@ package world
 // Package refusal checks error replies. This file tells it what was the matter with the cluster.
 
 import (
+	"net/netip"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/tests/integration/harness"
 	"github.com/raftcask/raftcask/tests/sim/refusal"
 )
 
@@ -98,6 +100,9 @@ func (w *world) checkRefusal(victim string, at *machine, what, text string, bega
 
 // checkError is checkRefusal for a client of which little is known.
 func (w *world) checkError(addr string, args []string, text string, began time.Time) {
-	at := w.machines[slices.Index(w.addrs(respPort), addr)]
+	at := w.machines[slices.Index(w.addrs(netip.MustParseAddrPort(addr).Port()), addr)]
+	if slices.Contains([]string{"WRONGPASS", "NOAUTH", "NOPERM"}, harness.FirstWord(text)) {
+		w.violate(rightRefusals, "", "%s has refused %s to a user with the right password and rights: %s", at.name, args[0], text)
+	}
 	w.checkRefusal("", at, args[0], text, began, refusal.Case{Took: time.Since(began)})
 }

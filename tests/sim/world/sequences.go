@@ -97,7 +97,13 @@ func (s *sequence) withArguments(name string) []string {
 }
 
 func (s *sequence) flush() (ok bool) {
-	commands := s.unsent
+	var commands [][]string
+	for _, args := range s.unsent {
+		commands = append(commands, args)
+		if args[0] == "RESET" && s.plan.checklist { // it also logs out
+			commands = append(commands, s.net.Auth())
+		}
+	}
 	s.unsent = nil
 	replies, answered := s.own.pipeline(commands...)
 	if !answered {

@@ -101,7 +101,7 @@ func (t *terminal) run(ctx context.Context, j job) (e ended) {
 	nobody := &process{machine: &machine{w: t.w}}
 	on := host.Host{FS: disk, Network: net, OpenVotes: func(path string) (host.Votes, error) { return openVotes(nobody, disk, path) }}
 	var stdout, stderr output
-	e.code = commandLine(ctx, on, j.args, bytes.NewReader(j.stdin), &stdout, &stderr)
+	e.code = commandLine(ctx, on, t.w.security.withLogin(j.args), bytes.NewReader(j.stdin), &stdout, &stderr)
 	net.Kill()
 	e.stdout, e.stderr = stdout.String(), stderr.String()
 	t.w.note("operator", "raftcask %s: %d %q", strings.Join(j.args, " "), e.code, e.stderr)

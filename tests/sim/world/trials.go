@@ -83,7 +83,7 @@ type trial struct {
 func (w *world) newTrial(name string, ttl time.Duration) *trial {
 	w.trialsBegun++
 	addr := netip.AddrFrom4([4]byte{127, 0, 3, w.trialsBegun})
-	t := &trial{program: &program{world: w, name: name, addr: addr, net: w.net.Start(addr)}, ttl: ttl}
+	t := &trial{program: &program{world: w, name: name, addr: addr, net: w.newDialer(addr)}, ttl: ttl}
 	t.over, t.cancel = context.WithCancel(context.Background())
 	return t
 }

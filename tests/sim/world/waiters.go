@@ -134,7 +134,7 @@ func (q *queue) startWaiter(m *machine) {
 }
 
 func (q *queue) unblock(w *waiter, id any) {
-	c := plain{net: q.net, addr: w.at.at(respPort)}
+	c := plain{net: q.net.asOperator(), addr: w.at.at(respPort)}
 	defer c.close()
 	if !q.lookBack(time.Second, w.at.only()).struck { // after a restart, another client has the id
 		c.pipeline([]string{"CLIENT", "UNBLOCK", fmt.Sprint(id), pick("TIMEOUT", "ERROR")})

@@ -187,7 +187,7 @@ func answers(ctx context.Context, c *clientv3.Client) error {
 
 // listenToRedis counts in the value of a key, and publishes each value.
 func (p *program) listenToRedis(key string) *listener {
-	writer := must(client.New(client.Options{Addrs: p.addrs(respPort), Dialer: p.desk.DialContext}))
+	writer := p.desk.newSDK()
 	return p.listen(func(ctx context.Context) (int64, error) {
 		reply, err := writer.Do(ctx, "EVAL", `local n = redis.call('INCR', KEYS[1]) redis.call('PUBLISH', KEYS[1], n) return n`, 1, key)
 		n, _ := reply.(int64) // 0 after an error
