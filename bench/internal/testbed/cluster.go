@@ -1,12 +1,13 @@
 // Package testbed starts the clusters of all benchmarks. It runs raftcask, etcd or Redis on
-// loopback, and can slow down their links and disks.
+// loopback, bare or secured, and can slow down their links and disks.
 //
 //	c, err := testbed.Start(ctx, testbed.Options{Bin: bin, Dir: dir, Port: port})
 //	defer c.Close()
-//	conn, err := net.Dial("tcp", c.Leader.RespAddr)
+//	conn, err := c.Leader.Endpoint().Dial(ctx)
 //
-// systems.go has what differs between the systems, relays.go the slow links, and slow.go the slow
-// disks. Only one goroutine at a time may start, await or stop the nodes of a cluster.
+// systems.go has what differs between the systems, security.go their TLS and users, endpoint.go the
+// connections of clients, relays.go the slow links, and slow.go the slow disks. Only one goroutine
+// at a time may start, await or stop the nodes of a cluster.
 package testbed
 
 import (
@@ -38,6 +39,7 @@ const (
 	gossipPort
 	peerProxyPort
 	gossipProxyPort
+	sentinelPort
 	nodePorts
 )
 
@@ -53,6 +55,12 @@ type Options struct {
 	Single bool     // one node instead of three
 	Flags  []string // further arguments of each node
 
+	// Secured sets raftcask up as package checklist says. etcd and Redis get TLS, for clients and
+	// between the nodes, and the same user. That user may use only keys and channels that begin
+	// with one of Prefixes.
+	Secured  bool
+	Prefixes []string
+
 	// Link slows down the traffic between the nodes. Cuttable routes it through a proxy instead, so
 	// that CutOff works. Set at most one of the two.
 	Link     Link
@@ -67,9 +75,10 @@ type Cluster struct {
 	Nodes  []*Node
 	Leader *Node // as of the last call of Start or AwaitReady
 
-	options Options
-	relays  *relays           // nil without Options.Link
-	network *netfault.Network // nil without Options.Cuttable
+	options  Options
+	security *security         // nil without Options.Secured
+	relays   *relays           // nil without Options.Link
+	network  *netfault.Network // nil without Options.Cuttable
 }
 
 // Start returns a cluster whose nodes are all ready.
@@ -80,14 +89,17 @@ func Start(ctx context.Context, o Options) (*Cluster, error) {
 	if o.Single {
 		count = 1
 	}
+	if o.Secured {
+		var err error
+		c.security, err = newSecurity(o)
+		if err != nil {
+			return nil, err
+		}
+	}
 	for i := range count {
 		c.Nodes = append(c.Nodes, c.newNode(fmt.Sprint("n", i+1), i))
 	}
-	err := c.launch()
-	if err == nil {
-		err = c.AwaitReady(ctx)
-	}
-	if err != nil {
+	if err := c.setUp(ctx); err != nil {
 		c.Close()
 		return nil, err
 	}
@@ -96,12 +108,10 @@ func Start(ctx context.Context, o Options) (*Cluster, error) {
 
 // AwaitReady waits until all nodes are ready, and updates Leader. It fails if a node has ended.
 func (c *Cluster) AwaitReady(ctx context.Context) error {
-	for _, n := range c.Nodes {
-		if err := n.Await(ctx, readyTimeout, func() error { return c.ready(n) }); err != nil {
-			return err
-		}
+	if err := c.awaitNodes(ctx); err != nil {
+		return err
 	}
-	return rig.Until(ctx, time.Minute, func() error { return c.findLeader(ctx) })
+	return c.logIn(ctx)
 }
 
 // Followers returns all nodes except Leader.
@@ -163,6 +173,28 @@ func (c *Cluster) Close() {
 	if c.network != nil {
 		c.network.Close()
 	}
+}
+
+func (c *Cluster) setUp(ctx context.Context) error {
+	if err := c.launch(); err != nil {
+		return err
+	}
+	if err := c.awaitNodes(ctx); err != nil {
+		return err
+	}
+	if err := c.createUser(ctx); err != nil {
+		return fmt.Errorf("create the user: %w", err)
+	}
+	return c.logIn(ctx)
+}
+
+func (c *Cluster) awaitNodes(ctx context.Context) error {
+	for _, n := range c.Nodes {
+		if err := n.Await(ctx, readyTimeout, func() error { return c.ready(ctx, n) }); err != nil {
+			return err
+		}
+	}
+	return rig.Until(ctx, time.Minute, func() error { return c.findLeader(ctx) })
 }
 
 // launching lets one cluster launch at a time. Until a new process runs its program, it shares all

@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"sync/atomic"
 	"syscall"
-	"time"
 
 	"github.com/raftcask/raftcask/internal/rig"
 )
@@ -22,11 +21,14 @@ type Node struct {
 	ID, Dir string
 	// RespAddr serves the Redis protocol, and EtcdAddr etcd's API. Only raftcask has both.
 	RespAddr, EtcdAddr string
+	// SentinelAddr is set only on a secured cluster of raftcask.
+	SentinelAddr string
 
 	port         int
 	httpAddr     string
 	peer, gossip string // the advertised addresses
 	command      []string
+	security     *security // nil on a bare cluster
 	wrapped      bool
 	pid          atomic.Int64 // for the goroutines of the proxies
 }
@@ -55,8 +57,11 @@ func (n *Node) Addr() string { return cmp.Or(n.RespAddr, n.EtcdAddr) }
 
 // Get returns a page of the node's HTTP server.
 func (n *Node) Get(path string) (string, error) {
-	client := http.Client{Timeout: 10 * time.Second}
-	response, err := client.Get("http://" + n.httpAddr + path)
+	client := http.Client{Timeout: requestTimeout}
+	if n.security != nil {
+		client.Transport = &http.Transport{TLSClientConfig: n.security.files.TLS(), DisableKeepAlives: true}
+	}
+	response, err := client.Get(n.url(n.httpAddr) + path)
 	if err != nil {
 		return "", err
 	}
@@ -71,7 +76,7 @@ func (n *Node) Get(path string) (string, error) {
 // wantFree fails if a port for clients is taken. Otherwise a node that cannot listen would seem
 // ready, and the benchmark would write to somebody else's server.
 func (n *Node) wantFree() error {
-	for _, addr := range []string{n.RespAddr, n.EtcdAddr, n.httpAddr} {
+	for _, addr := range []string{n.RespAddr, n.EtcdAddr, n.SentinelAddr, n.httpAddr} {
 		if addr == "" {
 			continue
 		}
@@ -84,6 +89,13 @@ func (n *Node) wantFree() error {
 		}
 	}
 	return nil
+}
+
+func (n *Node) url(addr string) string {
+	if n.security != nil {
+		return "https://" + addr
+	}
+	return "http://" + addr
 }
 
 func (n *Node) addr(kind int) string { return fmt.Sprint("127.0.0.1:", n.port+kind) }

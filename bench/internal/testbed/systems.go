@@ -1,22 +1,14 @@
 package testbed
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-
-	etcd "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
-
-	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // System is a kind of server.
@@ -31,20 +23,21 @@ const (
 	Redis
 )
 
-// DialEtcd returns a client of etcd's API that uses only one node.
-func DialEtcd(addr string) (*etcd.Client, error) {
-	return etcd.New(etcd.Config{Endpoints: []string{addr}, Logger: zap.NewNop()})
-}
-
 func (c *Cluster) newNode(id string, index int) *Node {
 	o := c.options
-	n := &Node{ID: id, Dir: filepath.Join(o.Dir, id), port: o.Port + index*nodePorts, wrapped: o.Wrapper != nil}
+	n := &Node{ID: id, Dir: filepath.Join(o.Dir, id), port: o.Port + index*nodePorts, wrapped: o.Wrapper != nil, security: c.security}
 	n.peer, n.gossip = n.addr(peerPort), n.addr(gossipPort)
 	switch o.System {
 	case Raftcask:
 		n.RespAddr, n.EtcdAddr, n.httpAddr = n.addr(respPort), n.addr(etcdPort), n.addr(httpPort)
+		if o.Secured {
+			n.SentinelAddr = n.addr(sentinelPort)
+		}
 	case Etcd:
 		n.EtcdAddr, n.httpAddr = n.addr(etcdPort), n.addr(etcdPort)
+		if o.Secured {
+			n.httpAddr = n.addr(httpPort)
+		}
 	case Redis:
 		n.RespAddr = n.addr(respPort)
 	}
@@ -74,6 +67,9 @@ func (c *Cluster) raftcaskArgs(n *Node) []string {
 		"--peer-addr", n.addr(peerPort), "--peer-advertise", n.peer,
 		"--gossip-addr", n.addr(gossipPort), "--gossip-advertise", n.gossip,
 	}
+	if c.security != nil {
+		args = append(args, c.security.files.Flags(n.SentinelAddr)...)
+	}
 	var others []string
 	for _, other := range c.Nodes {
 		if other != n {
@@ -92,14 +88,18 @@ func (c *Cluster) raftcaskArgs(n *Node) []string {
 func (c *Cluster) etcdArgs(n *Node) []string {
 	var members []string
 	for _, member := range c.Nodes {
-		members = append(members, member.ID+"=http://"+member.peer)
+		members = append(members, member.ID+"="+n.url(member.peer))
 	}
-	return []string{
+	args := []string{
 		"--name", n.ID, "--data-dir", n.Dir, "--quota-backend-bytes", "8589934592",
-		"--listen-client-urls", "http://" + n.EtcdAddr, "--advertise-client-urls", "http://" + n.EtcdAddr,
-		"--listen-peer-urls", "http://" + n.addr(peerPort), "--initial-advertise-peer-urls", "http://" + n.peer,
+		"--listen-client-urls", n.url(n.EtcdAddr), "--advertise-client-urls", n.url(n.EtcdAddr),
+		"--listen-peer-urls", n.url(n.addr(peerPort)), "--initial-advertise-peer-urls", n.url(n.peer),
 		"--initial-cluster", strings.Join(members, ","),
 	}
+	if c.security != nil {
+		args = append(args, c.security.etcdArgs(n)...)
+	}
+	return args
 }
 
 func (c *Cluster) redisArgs(n *Node) []string {
@@ -107,13 +107,16 @@ func (c *Cluster) redisArgs(n *Node) []string {
 		"--bind", "127.0.0.1", "--port", strconv.Itoa(n.port + respPort), "--dir", n.Dir,
 		"--appendonly", "yes", "--appendfsync", "always", "--save", "", "--repl-diskless-sync-delay", "0",
 	}
+	if c.security != nil {
+		args = append(args, c.security.redisArgs(n)...)
+	}
 	if primary := c.Nodes[0]; n != primary {
 		args = append(args, "--replicaof", "127.0.0.1", strconv.Itoa(primary.port+respPort))
 	}
 	return args
 }
 
-func (c *Cluster) ready(n *Node) error {
+func (c *Cluster) ready(ctx context.Context, n *Node) error {
 	if c.options.System != Redis {
 		_, err := n.Get("/readyz")
 		return err
@@ -124,29 +127,18 @@ func (c *Cluster) ready(n *Node) error {
 		// A replica that has just received the data syncs no write until it has rewritten its log.
 		want = append(want, "master_link_status:up", "aof_rewrite_in_progress:0", "aof_rewrite_scheduled:0")
 	}
-	return wantInfo(n.RespAddr, want)
+	return wantInfo(ctx, n.Admin(n.RespAddr), want)
 }
 
 // wantInfo fails unless the INFO of a server has all these lines.
-func wantInfo(addr string, lines []string) error {
-	conn, err := net.Dial("tcp", addr)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = conn.Close() }() // no reply is awaited
-	if err := conn.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
-		return err
-	}
-	if _, err := io.WriteString(conn, "INFO\r\n"); err != nil {
-		return err
-	}
-	info, _, err := rig.ReadHead(bufio.NewReader(conn))
+func wantInfo(ctx context.Context, server Endpoint, lines []string) error {
+	info, err := server.do(ctx, "INFO")
 	if err != nil {
 		return err
 	}
 	for _, line := range lines {
 		if !strings.Contains(info.Text, "\n"+line+"\r") {
-			return fmt.Errorf("INFO of %s lacks %s", addr, line)
+			return fmt.Errorf("INFO of %s lacks %s", server.Addr, line)
 		}
 	}
 	return nil
@@ -160,7 +152,7 @@ func (c *Cluster) findLeader(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	for _, n := range c.Nodes {
-		client, err := DialEtcd(n.EtcdAddr)
+		client, err := n.Admin(n.EtcdAddr).DialEtcd()
 		if err != nil {
 			return err
 		}
