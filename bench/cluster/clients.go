@@ -10,11 +10,15 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/raftcask/raftcask/bench/internal/machine"
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
-// One load generator drives all systems. Each of its clients has a connection of its own, and sends
-// the next request when it has the answer to the last one.
+// One load generator drives all systems. Each of its clients sends the next request when it has the
+// answer to the last one.
 
 // sample has the results of one run of a workload.
 type sample struct {
@@ -37,27 +41,61 @@ type driver interface {
 }
 
 // connector connects a client that reads and writes this value.
-type connector func(ctx context.Context, addr, value string) (driver, error)
+type connector func(ctx context.Context, server testbed.Endpoint, value string) (driver, error)
 
 // transaction is two SETs in one step.
 const transaction = "transaction of 2 sets"
 
-// generate runs a workload for some time. The clients are dealt to the addresses in turn.
-func generate(ctx context.Context, connect connector, addrs []string, w workload, d time.Duration) (s sample, err error) {
-	value, drivers := strings.Repeat("x", valueBytes), make(chan driver, w.clients)
-	for i := range w.clients {
-		c, failed := connect(ctx, addrs[i%len(addrs)], value)
-		if failed != nil {
-			return s, failed
-		}
-		defer func() { err = errors.Join(err, c.Close()) }() //nolint:revive // all are needed until the end
-		// The first request may have to set the connection up.
-		if err := c.request("get", []int{0}); err != nil {
-			return s, err
-		}
-		drivers <- c
+// generator has the clients of one workload on one system. They stay connected for all rounds.
+type generator struct {
+	workload workload
+	leader   int      // the id of its process
+	drivers  []driver // one for each client, or one that all share
+}
+
+// newGenerator deals the clients to the workload's nodes in turn.
+func newGenerator(ctx context.Context, s system, c *testbed.Cluster, w workload) (*generator, error) {
+	connect, count := s.connect, w.clients
+	switch w.connections {
+	case shared:
+		connect, count = s.sharedConnector(), 1
+	case perRequest:
+		connect = reconnecting(connect)
 	}
-	s, err = runClients(w.clients, func() ([]time.Duration, error) {
+	g, nodes := &generator{workload: w, leader: c.Leader.PID()}, w.at.of(c)
+	for i := range count {
+		d, err := connect(ctx, nodes[i%len(nodes)].Endpoint(), strings.Repeat("x", valueBytes))
+		if err != nil {
+			g.close()
+			return nil, err
+		}
+		g.drivers = append(g.drivers, d)
+		first := "get" // the first request may have to set the connection up
+		if w.connections == shared {
+			first = w.command // the SDK has one connection for reads, and one for writes
+		}
+		if err := d.request(first, []int{0}); err != nil {
+			g.close()
+			return nil, err
+		}
+	}
+	return g, nil
+}
+
+func (g *generator) close() {
+	for _, d := range g.drivers {
+		_ = d.Close() // all requests were answered
+	}
+}
+
+// run takes one round.
+func (g *generator) run(d time.Duration) (sample, error) {
+	w := g.workload
+	drivers := make(chan driver, w.clients)
+	for i := range w.clients {
+		drivers <- g.drivers[i%len(g.drivers)]
+	}
+	s, err := runAndCharge(g.leader, w.clients, func() ([]time.Duration, error) {
 		c, next, keys := <-drivers, w.chooser(), make([]int, w.pipeline)
 		return during(d, func() error {
 			command := w.command
@@ -73,6 +111,7 @@ func generate(ctx context.Context, connect connector, addrs []string, w workload
 		})
 	})
 	s.opsPerSecond *= float64(w.pipeline)
+	s.leaderMicros /= float64(w.pipeline)
 	return s, err
 }
 
@@ -92,13 +131,13 @@ type redisDriver struct {
 	wait  bool // send WAIT 1 after the writes of a request
 }
 
-func connectRedis(ctx context.Context, addr, value string) (driver, error) {
-	c, err := dial(ctx, addr)
+func connectRedis(ctx context.Context, server testbed.Endpoint, value string) (driver, error) {
+	c, err := dial(ctx, server)
 	return redisDriver{conn: c, value: value}, err
 }
 
-func connectWaiting(ctx context.Context, addr, value string) (driver, error) {
-	c, err := dial(ctx, addr)
+func connectWaiting(ctx context.Context, server testbed.Endpoint, value string) (driver, error) {
+	c, err := dial(ctx, server)
 	return redisDriver{conn: c, value: value, wait: true}, err
 }
 
@@ -143,6 +182,19 @@ func (c *conn) receiveWait() error {
 }
 
 func otherKey(i int) int { return (i + 1 + rand.IntN(keyCount-1)) % keyCount }
+
+// runAndCharge is runClients, and also divides the processor time of a leader among the requests.
+func runAndCharge(pid, clients int, client func() ([]time.Duration, error)) (sample, error) {
+	var requests atomic.Int64
+	before := machine.ProcessorTime(pid)
+	s, err := runClients(clients, func() ([]time.Duration, error) {
+		took, err := client()
+		requests.Add(int64(len(took)))
+		return took, err
+	})
+	s.leaderMicros = (machine.ProcessorTime(pid) - before).Seconds() * 1e6 / float64(requests.Load())
+	return s, err
+}
 
 // runClients runs clients at the same time. It returns their throughput and latencies.
 func runClients(clients int, client func() ([]time.Duration, error)) (sample, error) {

@@ -17,7 +17,7 @@ import (
 type collection struct {
 	key, about string
 	// grow adds the members from … to-1.
-	grow func(ctx context.Context, addr string, from, to int) error
+	grow func(ctx context.Context, server testbed.Endpoint, from, to int) error
 	// next returns a write that keeps the number of members at about n.
 	next func(n int) []string
 }
@@ -28,9 +28,9 @@ func member(i int) string { return fmt.Sprintf("m:%010d", i) }
 
 func anyNumber() string { return strconv.Itoa(rand.IntN(1e9)) }
 
-func growBy(command, key string, item func(i int) []string) func(context.Context, string, int, int) error {
-	return func(ctx context.Context, addr string, from, to int) error {
-		return fill(ctx, addr, from, to, []string{command, key}, item)
+func growBy(command, key string, item func(i int) []string) func(context.Context, testbed.Endpoint, int, int) error {
+	return func(ctx context.Context, server testbed.Endpoint, from, to int) error {
+		return fill(ctx, server, from, to, []string{command, key}, item)
 	}
 }
 
@@ -55,8 +55,8 @@ var collections = []collection{
 		}},
 }
 
-func growStream(ctx context.Context, addr string, from, to int) error {
-	c, err := dial(ctx, addr)
+func growStream(ctx context.Context, server testbed.Endpoint, from, to int) error {
+	c, err := dial(ctx, server)
 	if err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func growStream(ctx context.Context, addr string, from, to int) error {
 // measureCollections measures the five types beside one Redis that syncs every write.
 func measureCollections(ctx context.Context, o options, w io.Writer) error {
 	heading(ctx, o, w, "Collections beside Redis")
-	if err := besideValkey(ctx, o, collectionTrials(ctx, o), w); err != nil {
+	if err := besideValkey(ctx, o, false, collectionTrials(ctx, o), w); err != nil {
 		return err
 	}
 	fmt.Fprintf(w, "- %s; one node, `appendfsync always`. One load generator drives both.\n\n", machine.Output(ctx, "redis-server", "--version"))
@@ -84,12 +84,12 @@ func measureCollections(ctx context.Context, o options, w io.Writer) error {
 		if err := backlog(ctx, o, ours.Leader, redis, w); err != nil {
 			return err
 		}
-		if err := popDelay(ctx, ours.Leader.Addr(), ours.Followers()[0].Addr(), w); err != nil {
+		if err := popDelay(ctx, ours.Leader.Endpoint(), ours.Followers()[0].Endpoint(), w); err != nil {
 			return err
 		}
 		fmt.Fprint(w, "\n| requests a second, 64 clients | members | raftcask | Redis | × Redis |\n|---|---:|---:|---:|---:|\n")
 		for _, c := range collections {
-			if err := c.compare(ctx, o, ours.Leader.Addr(), redis.Addr(), w); err != nil {
+			if err := c.compare(ctx, o, ours.Leader.Endpoint(), redis.Endpoint(), w); err != nil {
 				return fmt.Errorf("%s: %w", c.key, err)
 			}
 		}
@@ -98,7 +98,7 @@ func measureCollections(ctx context.Context, o options, w io.Writer) error {
 }
 
 // compare writes a row for a small collection, and one for a large collection.
-func (c collection) compare(ctx context.Context, o options, ours, redis string, w io.Writer) error {
+func (c collection) compare(ctx context.Context, o options, ours, redis testbed.Endpoint, w io.Writer) error {
 	loaded := 0
 	for _, members := range []int{o.large / 100, o.large} {
 		if err := errors.Join(c.grow(ctx, ours, loaded, members), c.grow(ctx, redis, loaded, members)); err != nil {
@@ -106,8 +106,8 @@ func (c collection) compare(ctx context.Context, o options, ours, redis string, 
 		}
 		loaded = members
 		next := func() []string { return c.next(members) }
-		at := func(addr string) func() (float64, error) {
-			return func() (float64, error) { return commandRate(ctx, addr, 64, o.round, next) }
+		at := func(server testbed.Endpoint) func() (float64, error) {
+			return func() (float64, error) { return commandRate(ctx, server, 64, o.round, next) }
 		}
 		r, err := inTurn(o.rounds, at(ours), at(redis))
 		if err != nil {
@@ -118,8 +118,8 @@ func (c collection) compare(ctx context.Context, o options, ours, redis string, 
 	return errors.Join(flush(ctx, ours), flush(ctx, redis))
 }
 
-func flush(ctx context.Context, addr string) error {
-	c, err := dial(ctx, addr)
+func flush(ctx context.Context, server testbed.Endpoint) error {
+	c, err := dial(ctx, server)
 	if err != nil {
 		return err
 	}
@@ -127,7 +127,7 @@ func flush(ctx context.Context, addr string) error {
 	return expect("OK")(c.do("FLUSHALL"))
 }
 
-func popDelay(ctx context.Context, leader, follower string, w io.Writer) error {
+func popDelay(ctx context.Context, leader, follower testbed.Endpoint, w io.Writer) error {
 	producer, err := dial(ctx, leader)
 	if err != nil {
 		return err
@@ -149,11 +149,11 @@ func popDelay(ctx context.Context, leader, follower string, w io.Writer) error {
 func backlog(ctx context.Context, o options, leader, redis *testbed.Node, w io.Writer) error {
 	var bytes []float64
 	for _, n := range []*testbed.Node{leader, redis} {
-		if err := collections[0].grow(ctx, n.Addr(), 0, o.large); err != nil {
+		if err := collections[0].grow(ctx, n.Endpoint(), 0, o.large); err != nil {
 			return err
 		}
 		bytes = append(bytes, float64(machine.MemoryBytes(n.PID())))
-		if err := flush(ctx, n.Addr()); err != nil {
+		if err := flush(ctx, n.Endpoint()); err != nil {
 			return err
 		}
 	}

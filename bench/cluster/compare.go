@@ -23,6 +23,7 @@ type workload struct {
 
 	readPercent int   // of a mix
 	at          nodes // where the clients connect
+	connections connections
 }
 
 // nodes names some nodes of a cluster.
@@ -34,14 +35,14 @@ const (
 	atAll      nodes = ", spread over the nodes"
 )
 
-func (n nodes) of(c *testbed.Cluster) []string {
+func (n nodes) of(c *testbed.Cluster) []*testbed.Node {
 	switch n {
 	case atFollower:
-		return []string{c.Followers()[0].Addr()}
+		return c.Followers()[:1]
 	case atAll:
-		return c.Addrs()
+		return c.Nodes
 	}
-	return []string{c.Leader.Addr()}
+	return []*testbed.Node{c.Leader}
 }
 
 // plain returns a workload for each number of clients.
@@ -57,20 +58,23 @@ func (w workload) String() string {
 	if w.command == "mix" {
 		name = fmt.Sprintf("%d %% reads, Zipf, %d", w.readPercent, w.clients)
 	}
-	if w.clients == 1 {
+	switch {
+	case w.connections == shared:
+		name += " callers"
+	case w.clients == 1:
 		name += " client"
-	} else {
+	default:
 		name += " clients"
 	}
 	if w.pipeline > 1 {
 		name += " × pipeline " + strconv.Itoa(w.pipeline)
 	}
-	return name + string(w.at)
+	return name + string(w.connections) + string(w.at)
 }
 
 // isUnknownTo reports whether a system has no equivalent of the workload. An earlier build of
 // raftcask may lack transactions or scripts.
-func (w workload) isUnknownTo(ctx context.Context, s system, addr string) bool {
+func (w workload) isUnknownTo(ctx context.Context, s system, server testbed.Endpoint) bool {
 	if s.name == "etcd" {
 		return w.pipeline > 1 || w.command == "eval"
 	}
@@ -80,7 +84,7 @@ func (w workload) isUnknownTo(ctx context.Context, s system, addr string) bool {
 	if s.name == "Redis" && w.at == atFollower || w.command == "mix" {
 		return w.at == atFollower
 	}
-	c, err := dial(ctx, addr)
+	c, err := dial(ctx, server)
 	if err != nil {
 		return false // the run reports the error
 	}
@@ -102,7 +106,11 @@ type part struct {
 }
 
 func parts(o options) []part {
+	sharedSet := workload{command: "set", clients: 64, pipeline: 1, connections: shared}
 	others := []workload{
+		sharedSet,
+		{command: "get", clients: 64, pipeline: 1, connections: shared},
+		{command: "get", clients: 1, pipeline: 1, connections: perRequest},
 		{command: "set", clients: 64, pipeline: 16},
 		{command: "set", clients: 64, pipeline: 1, at: atFollower},
 		{command: "get", clients: 64, pipeline: 1, at: atFollower},
@@ -115,7 +123,7 @@ func parts(o options) []part {
 		{note: "raftcask with leases", flags: []string{"--read-lease"}, workloads: gets},
 	}
 	if o.syncDelay > 0 { // the last part, because SlowSyncs cannot be undone
-		list = append(list, part{note: fmt.Sprintf("each sync %v longer", o.syncDelay), syncDelay: o.syncDelay, workloads: sets})
+		list = append(list, part{note: fmt.Sprintf("each sync %v longer", o.syncDelay), syncDelay: o.syncDelay, workloads: append(sets, sharedSet)})
 	}
 	for i, p := range list {
 		list[i].workloads = slices.DeleteFunc(slices.Clone(p.workloads), func(w workload) bool { return !o.selects(w.String() + p.suffix()) })
@@ -178,7 +186,7 @@ func runPart(ctx context.Context, o options, p part, systems []system, first boo
 		if first {
 			prepare = s.load
 		}
-		if err := prepare(ctx, server.Leader.Addr()); err != nil {
+		if err := prepare(ctx, server.Leader.Endpoint()); err != nil {
 			return nil, fmt.Errorf("before the run, %s: %w", s.name, err)
 		}
 	}
@@ -191,15 +199,15 @@ func runPart(ctx context.Context, o options, p part, systems []system, first boo
 		results = append(results, r)
 	}
 	for i, s := range systems {
-		before := servers[i].Leader.Addr()
+		before := servers[i].Leader
 		if err := servers[i].AwaitReady(ctx); err != nil {
 			return nil, err
 		}
-		after := servers[i].Leader.Addr()
+		after := servers[i].Leader
 		if after != before {
-			return nil, fmt.Errorf("the leader of %s moved from %s to %s: part of the run measured forwarding; run it again", s.name, before, after)
+			return nil, fmt.Errorf("the leader of %s moved from %s to %s: part of the run measured forwarding; run it again", s.name, before.ID, after.ID)
 		}
-		if err := s.verify(ctx, after); err != nil {
+		if err := s.verify(ctx, after.Endpoint()); err != nil {
 			return nil, fmt.Errorf("after the run, %s: %w", s.name, err)
 		}
 	}
@@ -209,12 +217,27 @@ func runPart(ctx context.Context, o options, p part, systems []system, first boo
 // measure runs a workload. The systems take turns in each round.
 func measure(ctx context.Context, o options, w workload, systems []system, servers []*testbed.Cluster) (result, error) {
 	r := result{w, make([][]sample, len(systems))}
+	generators := make([]*generator, len(systems))
+	for i, s := range systems {
+		if w.isUnknownTo(ctx, s, servers[i].Leader.Endpoint()) {
+			continue
+		}
+		g, err := newGenerator(ctx, s, servers[i], w)
+		if err != nil {
+			return r, fmt.Errorf("%s, %s: %w", s.name, w, err)
+		}
+		defer g.close() //nolint:revive // all are needed until the end
+		generators[i] = g
+	}
 	for range o.rounds {
+		if err := ctx.Err(); err != nil {
+			return r, err
+		}
 		for i, s := range systems {
-			if w.isUnknownTo(ctx, s, servers[i].Leader.Addr()) {
+			if generators[i] == nil {
 				continue
 			}
-			sample, err := measureOnce(ctx, s.connect, servers[i], w, o.round)
+			sample, err := generators[i].run(o.round)
 			if err != nil {
 				return r, fmt.Errorf("%s, %s: %w", s.name, w, err)
 			}
@@ -222,16 +245,6 @@ func measure(ctx context.Context, o options, w workload, systems []system, serve
 		}
 	}
 	return r, nil
-}
-
-// measureOnce is generate, and also measures the leader's processor time. That includes the time
-// for accepting the connections.
-func measureOnce(ctx context.Context, connect connector, c *testbed.Cluster, w workload, d time.Duration) (sample, error) {
-	before := machine.ProcessorTime(c.Leader.PID())
-	s, err := generate(ctx, connect, w.at.of(c), w, d)
-	after := machine.ProcessorTime(c.Leader.PID())
-	s.leaderMicros = (after - before).Seconds() * 1e6 / (s.opsPerSecond * d.Seconds())
-	return s, err
 }
 
 // line returns the line that the terminal shows for a result.

@@ -11,8 +11,8 @@ import (
 	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
-func loadEtcd(ctx context.Context, addr string) error {
-	c, err := testbed.DialEtcd(addr)
+func loadEtcd(ctx context.Context, server testbed.Endpoint) error {
+	c, err := server.DialEtcd()
 	if err != nil {
 		return err
 	}
@@ -28,18 +28,18 @@ func loadEtcd(ctx context.Context, addr string) error {
 			return err
 		}
 	}
-	return verifyEtcd(ctx, addr)
+	return verifyEtcd(ctx, server)
 }
 
 // verifyEtcd checks that etcd has keyCount keys. It does not check the length of the values:
 // etcdDriver does that when it reads them.
-func verifyEtcd(ctx context.Context, addr string) error {
-	c, err := testbed.DialEtcd(addr)
+func verifyEtcd(ctx context.Context, server testbed.Endpoint) error {
+	c, err := server.DialEtcd()
 	if err != nil {
 		return err
 	}
 	defer func() { _ = c.Close() }() // all requests were answered
-	all, err := c.Get(ctx, "", etcd.WithPrefix(), etcd.WithCountOnly())
+	all, err := c.Get(ctx, keyPrefix, etcd.WithPrefix(), etcd.WithCountOnly())
 	if err == nil && all.Count != keyCount {
 		err = fmt.Errorf("it has %d keys, want %d", all.Count, keyCount)
 	}
@@ -52,8 +52,8 @@ type etcdDriver struct {
 	value string
 }
 
-func connectEtcd(_ context.Context, addr, value string) (driver, error) {
-	c, err := testbed.DialEtcd(addr)
+func connectEtcd(_ context.Context, server testbed.Endpoint, value string) (driver, error) {
+	c, err := server.DialEtcd()
 	return etcdDriver{c, value}, err
 }
 

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
 // Clients that write again as soon as they have an answer fall into step with the server's batches.
@@ -17,9 +19,9 @@ const independentClients = 256
 
 // requests prepares a server, passes a function that makes one request to work, and then checks
 // the server.
-type requests func(ctx context.Context, addr string, work func(request func(*conn) error) error) error
+type requests func(ctx context.Context, server testbed.Endpoint, work func(request func(*conn) error) error) error
 
-func withSets(_ context.Context, _ string, work func(request func(*conn) error) error) error {
+func withSets(_ context.Context, _ testbed.Endpoint, work func(request func(*conn) error) error) error {
 	return work(func(c *conn) error { return expect("OK")(c.do("SET", key(rand.IntN(keyCount)), job[:valueBytes])) })
 }
 
@@ -32,9 +34,9 @@ func independentTrial(ctx context.Context, o options, name string, with requests
 	perSecond := math.Inf(1)
 	prepare := func(all []contender) (err error) {
 		for i := 0; i < len(all) && err == nil; i++ {
-			err = with(ctx, all[i].addr, func(request func(*conn) error) error {
-				most, err := rateOf(ctx, all[i].addr, 64, o.round/2, request)
-				perSecond = min(perSecond, most/2)
+			err = with(ctx, all[i].server, func(request func(*conn) error) error {
+				most, err := all[i].saturate(ctx, 64, o.round/2, request)
+				perSecond = min(perSecond, most.opsPerSecond/2)
 				return err
 			})
 		}
@@ -42,9 +44,11 @@ func independentTrial(ctx context.Context, o options, name string, with requests
 	}
 	run := func(c contender) ([]float64, error) {
 		var s sample
-		err := with(ctx, c.addr, func(request func(*conn) error) (err error) {
-			s, err = atRate(ctx, c.addr, perSecond, o.round, request)
-			return err
+		err := with(ctx, c.server, func(request func(*conn) error) error {
+			return withConns(ctx, c.server, independentClients, func(conns <-chan *conn) (err error) {
+				s, err = atRate(conns, perSecond, o.round, request)
+				return err
+			})
 		})
 		return []float64{s.opsPerSecond, s.p50Ms, s.p99Ms}, err
 	}
@@ -53,22 +57,10 @@ func independentTrial(ctx context.Context, o options, name string, with requests
 
 // atRate makes requests at random moments, perSecond on average. A latency counts from the planned
 // moment, so it includes the wait for a free connection.
-func atRate(ctx context.Context, addr string, perSecond float64, d time.Duration, request func(*conn) error) (sample, error) {
-	conns := make(chan *conn, independentClients)
-	for range independentClients {
-		c, err := dial(ctx, addr)
-		if err != nil {
-			return sample{}, err
-		}
-		defer c.close() //nolint:revive // all are needed until the end
-		if err := expect("PONG")(c.do("PING")); err != nil {
-			return sample{}, err
-		}
-		conns <- c
-	}
+func atRate(conns <-chan *conn, perSecond float64, d time.Duration, request func(*conn) error) (sample, error) {
 	arrivals := make(chan time.Time, max(1, int(perSecond*d.Seconds())))
 	go arrive(arrivals, perSecond)
-	return runClients(independentClients, func() (took []time.Duration, err error) {
+	return runClients(len(conns), func() (took []time.Duration, err error) {
 		c := <-conns
 		for planned := range arrivals {
 			if err := request(c); err != nil {

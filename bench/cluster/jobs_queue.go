@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"sync/atomic"
+
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
 // The three scripts of a queue in the manner of BullMQ. KEYS are the waiting jobs, the active ones,
@@ -44,8 +46,8 @@ type queue struct {
 
 // withQueue makes a new queue with a backlog, and passes a function to work that adds, takes and
 // finishes one job. Afterwards it checks that no job was lost.
-func withQueue(ctx context.Context, addr string, work func(request func(*conn) error) error) error {
-	c, err := dial(ctx, addr)
+func withQueue(ctx context.Context, server testbed.Endpoint, work func(request func(*conn) error) error) error {
+	c, err := dial(ctx, server)
 	if err != nil {
 		return err
 	}
@@ -61,7 +63,7 @@ func withQueue(ctx context.Context, addr string, work func(request func(*conn) e
 }
 
 func newQueue(c *conn) (q *queue, err error) {
-	q = &queue{prefix: uniqueName() + ":"}
+	q = &queue{prefix: scriptPrefix + uniqueName() + ":"}
 	for digest, script := range map[*string]string{&q.add: addJob, &q.take: takeJob, &q.finish: finishJob} {
 		if *digest, err = c.do("SCRIPT", "LOAD", script); err != nil {
 			return nil, err
@@ -77,7 +79,7 @@ func newQueue(c *conn) (q *queue, err error) {
 }
 
 // uniqueName returns a name that no earlier round has used.
-func uniqueName() string { return "q" + rand.Text()[:8] }
+func uniqueName() string { return rand.Text()[:8] }
 
 func (q *queue) nextID() string { return strconv.FormatInt(q.added.Add(1), 10) }
 

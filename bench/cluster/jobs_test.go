@@ -13,7 +13,7 @@ import (
 
 func testRedis(t *testing.T) *testbed.Cluster {
 	t.Helper()
-	setup := redisSystem(t.Context(), t.TempDir(), rig.FreePort(t)).setup
+	setup := secured(redisSystem(t.Context(), t.TempDir(), rig.FreePort(t)))[0].setup
 	setup.Flags = []string{"--appendfsync", "no"}
 	redis, err := testbed.Start(t.Context(), setup)
 	if err != nil {
@@ -25,7 +25,7 @@ func testRedis(t *testing.T) *testbed.Cluster {
 
 func TestEachTrialOfJobsHasAFigureForEachUnit(t *testing.T) {
 	ctx, redis, o := t.Context(), testRedis(t).Leader, options{round: 20 * time.Millisecond}
-	all := []contender{{name: "Redis", addr: redis.Addr(), pid: redis.PID()}}
+	all := []contender{{name: "Redis", server: redis.Endpoint(), pid: redis.PID()}}
 	for _, trial := range slices.Concat(scriptTrials(ctx, o, 4), independentTrials(ctx, o)) {
 		figures, err := trial.takeTurns(all, 1)
 		if err != nil {
@@ -40,7 +40,7 @@ func TestEachTrialOfJobsHasAFigureForEachUnit(t *testing.T) {
 }
 
 func TestLostJobIsNoticed(t *testing.T) {
-	c, err := dial(context.Background(), testRedis(t).Leader.Addr())
+	c, err := dial(context.Background(), testRedis(t).Leader.Endpoint())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +64,7 @@ func TestLostJobIsNoticed(t *testing.T) {
 }
 
 func TestRatiosOfJobsCompareTheSameRound(t *testing.T) {
-	got := cells([][]float64{{100, 400, 300}, {50, 100, 150}})
+	got := cells([][]float64{{100, 400, 300}, {50, 100, 150}}, []ratio{{of: 0, to: 1}})
 	if want := []string{"300", "100", "**2.00**"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -1,5 +1,7 @@
 // Command cluster measures three raftcask nodes beside other stores: three nodes of etcd, one
-// Redis that syncs every write, and such a Redis with two replicas.
+// Redis that syncs every write, and such a Redis with two replicas. All have TLS and a
+// restricted user, and a bare cluster of raftcask shows what that costs. With -collections, -long
+// and -distance, all systems are bare.
 //
 //	make bench-compare                             # from the root of the repository
 //	make bench-compare BEFORE=/tmp/raftcask        # compare with an earlier build instead

@@ -55,6 +55,27 @@ func TestReportHasTheRatiosOfTheMedians(t *testing.T) {
 	}
 }
 
+func TestEarlierBuildIsComparedWithTheSameSetup(t *testing.T) {
+	list, err := systems(t.Context(), options{raftcask: "true", before: "false"}, t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	var rounds [][]sample
+	for _, s := range list {
+		rates := map[string]float64{"true": 1000, "false": 800}
+		if s.setup.Secured {
+			rates = map[string]float64{"true": 900, "false": 100}
+		}
+		rounds = append(rounds, []sample{{opsPerSecond: rates[s.setup.Bin]}})
+	}
+	r := report{systems: list, parts: []measured{{results: []result{{rounds: rounds}}}}}
+	for _, want := range []string{"| × before | × bare raftcask | bare × bare before |", "| **9.00** | **0.90** | **1.25** |"} {
+		if text := r.markdown(); !strings.Contains(text, want) {
+			t.Errorf("no %q in\n%s", want, text)
+		}
+	}
+}
+
 func TestKeysHave16Bytes(t *testing.T) {
 	if got := key(42); got != "key:000000000042" || len(got) != 16 {
 		t.Errorf("key(42) = %q", got)

@@ -32,28 +32,21 @@ type measured struct {
 // markdown renders the report as the result file.
 func (r *report) markdown() string {
 	var b strings.Builder
-	var names, others, ratios []string
-	for i, s := range r.systems {
-		names = append(names, s.name)
-		if i > 0 {
-			others, ratios = append(others, s.name), append(ratios, "× "+s.name)
-		}
-	}
-	fmt.Fprintf(&b, "# raftcask beside %s\n\n", strings.Join(others, ", "))
+	names := namesOf(r.systems)
+	fmt.Fprintf(&b, "# raftcask beside %s\n\n", strings.Join(names[1:], ", "))
 	if r.options.out != "" {
 		fmt.Fprintf(&b, "![requests per second](%s)\n\n", filepath.Base(r.plotFile()))
 	}
-	fmt.Fprintf(&b, "One load generator drives all systems, with a connection for each client; for etcd it uses etcd's own library. "+
+	fmt.Fprintf(&b, "One load generator drives all systems, with a connection for each client unless a row says otherwise; for etcd it uses etcd's own library. "+
 		"All servers and the load generator share %d cores and one file system: %s.\n\n", runtime.NumCPU(), r.machine.Disk)
-	r.table(&b, " requests/s", append(names, ratios...), throughput)
+	r.table(&b, " requests/s", columnsOf(r.systems), r.throughput)
 
 	fmt.Fprintf(&b, "\nHow it was measured:\n\n")
 	fmt.Fprintf(&b, "%v\n- All systems run at the same time and are measured in turn. The median of %d rounds of %v counts, with its latencies.\n",
 		r.machine, r.options.rounds, r.options.round)
 	fmt.Fprintf(&b, "- %d keys of 16 bytes, values of %d bytes. Requests go to the leader unless a row says otherwise, reads are linearizable, and writes are synced before the answer.\n", keyCount, valueBytes)
-	for _, s := range r.systems {
-		fmt.Fprintf(&b, "- %s: %s.\n", s.name, s.about)
-	}
+	describeSystems(&b, r.systems)
+	b.WriteString(aboutConnections)
 	fmt.Fprintf(&b, "- Disk: %s.", r.machine.Disk)
 	for i, p := range r.parts {
 		if i > 0 && p.syncDelay == 0 {
@@ -108,14 +101,18 @@ func each(cell func([]sample) string) func([][]sample) []string {
 	}
 }
 
-// throughput returns the throughput of each system, and then the ratios of raftcask's throughput to
-// those of the others.
-func throughput(systems [][]sample) []string {
+// throughput returns the throughput of each system, and then the ratios.
+func (r *report) throughput(systems [][]sample) []string {
 	rate := func(rounds []sample) float64 { return median(rounds).opsPerSecond }
-	return append(
-		each(func(rounds []sample) string { return fmt.Sprintf("%.0f", rate(rounds)) })(systems),
-		each(func(rounds []sample) string { return fmt.Sprintf("**%.2f**", rate(systems[0])/rate(rounds)) })(systems[1:])...,
-	)
+	cells := each(func(rounds []sample) string { return fmt.Sprintf("%.0f", rate(rounds)) })(systems)
+	for _, column := range ratiosOf(r.systems) {
+		text, of, to := "–", systems[column.of], systems[column.to]
+		if len(of) > 0 && len(to) > 0 {
+			text = fmt.Sprintf("**%.2f**", rate(of)/rate(to))
+		}
+		cells = append(cells, text)
+	}
+	return cells
 }
 
 // suffix returns the text that follows the names of this part's workloads in the report. Several
@@ -139,7 +136,7 @@ func (r *report) plot() error {
 			for i, s := range r.systems {
 				line := chart.Line{Name: s.name}
 				for _, res := range p.results {
-					if res.command == command && res.pipeline == 1 && res.at == atLeader && len(res.rounds[i]) > 0 {
+					if res.workload == plain(command, res.clients)[0] && len(res.rounds[i]) > 0 {
 						line.Points = append(line.Points, plotter.XY{X: float64(res.clients), Y: median(res.rounds[i]).opsPerSecond})
 					}
 				}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
 // heading begins a report.
@@ -58,9 +59,9 @@ func rate(clients int, d time.Duration, open func() (requester, io.Closer, error
 }
 
 // commandRate is rate for commands of the Redis protocol. next returns the next command.
-func commandRate(ctx context.Context, addr string, clients int, d time.Duration, next func() []string) (float64, error) {
+func commandRate(ctx context.Context, server testbed.Endpoint, clients int, d time.Duration, next func() []string) (float64, error) {
 	return rate(clients, d, func() (requester, io.Closer, error) {
-		c, err := dial(ctx, addr)
+		c, err := dial(ctx, server)
 		return func() error { _, err := c.ask(next()...); return err }, c, err
 	})
 }
@@ -102,13 +103,13 @@ func (c *conn) leaves() (all []string, err error) {
 
 // fill sends the items from … to-1, a thousand in each command. The command is followed by the
 // arguments that item returns for each.
-func fill(ctx context.Context, addr string, from, to int, command []string, item func(i int) []string) error {
-	return fillBy(ctx, addr, from, to, 1000, command, item)
+func fill(ctx context.Context, server testbed.Endpoint, from, to int, command []string, item func(i int) []string) error {
+	return fillBy(ctx, server, from, to, 1000, command, item)
 }
 
 // fillBy is fill with step items in each command.
-func fillBy(ctx context.Context, addr string, from, to, step int, command []string, item func(i int) []string) error {
-	c, err := dial(ctx, addr)
+func fillBy(ctx context.Context, server testbed.Endpoint, from, to, step int, command []string, item func(i int) []string) error {
+	c, err := dial(ctx, server)
 	if err != nil {
 		return err
 	}

@@ -12,9 +12,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/bench/internal/testbed"
@@ -22,8 +19,9 @@ import (
 
 const waitingValkey = "Valkey with WAITAOF"
 
-// besideValkey writes a table of its own, unless the options name no Valkey.
-func besideValkey(ctx context.Context, o options, trials []trial, w io.Writer) error {
+// besideValkey writes a table of its own, unless the options name no Valkey. All systems are
+// secured, or none.
+func besideValkey(ctx context.Context, o options, secure bool, trials []trial, w io.Writer) error {
 	if o.valkey == "" {
 		return nil
 	}
@@ -31,6 +29,9 @@ func besideValkey(ctx context.Context, o options, trials []trial, w io.Writer) e
 		list := []system{raftcaskSystem(ctx, "raftcask", o.raftcask, dir, o.port), valkeySystem(ctx, o.valkey, dir, o.port+2*testbed.Ports)}
 		if o.before != "" {
 			list = append(list, raftcaskSystem(ctx, "before", o.before, dir, o.port+testbed.Ports))
+		}
+		if secure {
+			list = secured(list...)
 		}
 		describeSystems(w, list)
 		fmt.Fprint(w, "- No row has a single client: alone, it waits up to a second for the replicas' answer to each `WAITAOF`.\n\n")
@@ -66,23 +67,6 @@ func withWaitAOF[T any](c *conn, receive func() (T, error)) (reply T, err error)
 	return reply, err
 }
 
-// rate returns how many requests a second some clients make together. It counts only those that end
-// in time, because the last client of a round is alone, and its WAITAOF may take a second.
-func (c contender) rate(ctx context.Context, clients int, d time.Duration, request func(*conn) error) (float64, error) {
-	var done atomic.Int64
-	end := sync.OnceValue(func() time.Time { return time.Now().Add(d) })
-	_, err := rateOf(ctx, c.addr, clients, d, func(client *conn) error {
-		deadline := end()
-		client.waitsForDisks = c.waits
-		err := request(client)
-		if time.Now().Before(deadline) {
-			done.Add(1)
-		}
-		return err
-	})
-	return float64(done.Load()) / d.Seconds(), err
-}
-
 func collectionTrials(ctx context.Context, o options) []trial {
 	const bitmapBits = 20_000_000
 	members := o.large / 10
@@ -90,24 +74,24 @@ func collectionTrials(ctx context.Context, o options) []trial {
 	trials := []trial{commandTrial(ctx, o, "SET", 64, set)}
 	for _, c := range collections {
 		t := commandTrial(ctx, o, fmt.Sprintf("%s, %d members", c.about, members), 64, func() []string { return c.next(members) })
-		t.prepare = onEach(func(addr string) error { return c.grow(ctx, addr, 0, members) })
+		t.prepare = onEach(func(server testbed.Endpoint) error { return c.grow(ctx, server, 0, members) })
 		trials = append(trials, t)
 	}
 	setBit := commandTrial(ctx, o, "SETBIT in 2.5 MB", 16, func() []string {
 		return []string{"SETBIT", "bitmap", strconv.Itoa(rand.IntN(bitmapBits)), "1"}
 	})
-	setBit.prepare = onEach(func(addr string) error { // no piece is missing
-		return fillBy(ctx, addr, 0, bitmapBits/1000, 100, []string{"BITFIELD", "bitmap"}, func(i int) []string {
+	setBit.prepare = onEach(func(server testbed.Endpoint) error { // no piece is missing
+		return fillBy(ctx, server, 0, bitmapBits/1000, 100, []string{"BITFIELD", "bitmap"}, func(i int) []string {
 			return []string{"SET", "u1", strconv.Itoa(1000 * i), "1"}
 		})
 	})
 	return append(trials, commandTrial(ctx, o, "SET", 16, set), setBit)
 }
 
-func onEach(prepare func(addr string) error) func(all []contender) error {
+func onEach(prepare func(server testbed.Endpoint) error) func(all []contender) error {
 	return func(all []contender) (err error) {
 		for _, c := range all {
-			err = errors.Join(err, prepare(c.addr))
+			err = errors.Join(err, prepare(c.server))
 		}
 		return err
 	}
@@ -121,12 +105,4 @@ func commandTrial(ctx context.Context, o options, name string, clients int, next
 	}
 	run := func(c contender) ([]float64, error) { return c.rateAndCost(ctx, clients, o.round, request) }
 	return trial{name: fmt.Sprintf("%s, %d clients", name, clients), units: []string{"requests/s", "leader's µs a request"}, run: run}
-}
-
-// rateAndCost returns rate, and the processor time of the leader for each request, in µs.
-func (c contender) rateAndCost(ctx context.Context, clients int, d time.Duration, request func(*conn) error) ([]float64, error) {
-	before := machine.ProcessorTime(c.pid)
-	perSecond, err := c.rate(ctx, clients, d, request)
-	spent := machine.ProcessorTime(c.pid) - before
-	return []float64{perSecond, spent.Seconds() * 1e6 / (perSecond * d.Seconds())}, err
 }
