@@ -216,6 +216,9 @@ func runClients(clients int, client func() ([]time.Duration, error)) (sample, er
 	if err := errors.Join(errs...); err != nil {
 		return sample{}, err
 	}
+	if len(took) == 0 {
+		return sample{}, errors.New("no request was answered")
+	}
 	slices.Sort(took)
 	at := func(q float64) float64 { return millis(took[int(q*float64(len(took)-1))]) }
 	return sample{opsPerSecond: float64(len(took)) / seconds, p50Ms: at(0.5), p99Ms: at(0.99)}, nil

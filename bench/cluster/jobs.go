@@ -21,9 +21,11 @@ func measureJobs(ctx context.Context, o options, w io.Writer) error {
 		if err != nil {
 			return err
 		}
-		describeJobs(w, list)
+		describeJobs(o, w, list)
 
-		trials := func() []trial { return slices.Concat(scriptTrials(ctx, o, 1, 16, 64), independentTrials(ctx, o)) }
+		trials := func() []trial {
+			return slices.Concat(scriptTrials(ctx, o, 1, 16, 64), independentTrials(ctx, o), []trial{idleTrial(ctx, o)})
+		}
 		if err := runTrials(ctx, o, list, trials(), "", w); err != nil || o.syncDelay == 0 {
 			return err
 		}
@@ -34,11 +36,13 @@ func measureJobs(ctx context.Context, o options, w io.Writer) error {
 	})
 }
 
-func describeJobs(w io.Writer, list []system) {
+func describeJobs(o options, w io.Writer, list []system) {
 	describeSystems(w, list)
 	fmt.Fprint(w, "- A job is added, taken and finished by three scripts with 13 commands in all. After each round, every job must be finished once, or still wait.\n"+
 		"- Independent requests arrive at random, whether or not earlier ones have been answered, at half the rate that the slowest system reaches with 64 clients. "+
 		"A latency counts from the planned arrival.\n"+
+		aboutIdleWorkers(o)+
+		"- Clients connect and log in before a round begins.\n"+
 		"- A ratio is the median of the ratios of the rounds.\n\n")
 	beginTable(w, list)
 }

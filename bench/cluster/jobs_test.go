@@ -26,7 +26,7 @@ func testRedis(t *testing.T) *testbed.Cluster {
 func TestEachTrialOfJobsHasAFigureForEachUnit(t *testing.T) {
 	ctx, redis, o := t.Context(), testRedis(t).Leader, options{round: 20 * time.Millisecond}
 	all := []contender{{name: "Redis", server: redis.Endpoint(), pid: redis.PID()}}
-	for _, trial := range slices.Concat(scriptTrials(ctx, o, 4), independentTrials(ctx, o)) {
+	for _, trial := range slices.Concat(scriptTrials(ctx, o, 4), independentTrials(ctx, o), []trial{idleTrial(ctx, o)}) {
 		figures, err := trial.takeTurns(all, 1)
 		if err != nil {
 			t.Fatalf("%s: %v", trial.name, err)
@@ -60,6 +60,24 @@ func TestLostJobIsNoticed(t *testing.T) {
 	}
 	if err := q.verify(c); err == nil || !strings.Contains(err.Error(), "job 2 ") {
 		t.Errorf("verify after the loss of job 2: %v", err)
+	}
+}
+
+func TestIdleWorkersTimeAJobFromItsPush(t *testing.T) {
+	q := newIdleQueue()
+	q.began = q.began.Add(-time.Hour)
+	s, err := q.measure(t.Context(), testRedis(t).Leader.Endpoint(), 50*time.Millisecond)
+	if err != nil || s.p50Ms <= 0 || s.p99Ms > millis(time.Minute) {
+		t.Errorf("measured %+v, error %v", s, err)
+	}
+}
+
+func TestJobThatReachesNoIdleWorkerIsNoticed(t *testing.T) {
+	q := newIdleQueue()
+	q.pushed.Add(1)
+	_, err := q.measure(t.Context(), testRedis(t).Leader.Endpoint(), 50*time.Millisecond)
+	if err == nil || !strings.Contains(err.Error(), "5 of 6 jobs") {
+		t.Errorf("after the loss of a job: %v", err)
 	}
 }
 

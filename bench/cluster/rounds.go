@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
@@ -122,6 +124,38 @@ func fillBy(ctx context.Context, server testbed.Endpoint, from, to, step int, co
 		_, err = c.ask(args...)
 	}
 	return err
+}
+
+const smallSetInterval = 10 * time.Millisecond
+
+// smallSetsBeside measures a client that sends one SET every smallSetInterval while work runs.
+func smallSetsBeside(ctx context.Context, server testbed.Endpoint, work func() error) (sample, error) {
+	c, err := dial(ctx, server)
+	if err != nil {
+		return sample{}, err
+	}
+	defer c.close()
+	var working errgroup.Group
+	done, tick := make(chan struct{}), time.Tick(smallSetInterval)
+	working.Go(func() error {
+		defer close(done)
+		return work()
+	})
+	s, err := runClients(1, func() (took []time.Duration, err error) {
+		for {
+			begin := time.Now()
+			if err := expect("OK")(c.do("SET", keyPrefix+"small", job[:valueBytes])); err != nil {
+				return nil, err
+			}
+			took = append(took, time.Since(begin))
+			select {
+			case <-tick:
+			case <-done:
+				return took, nil
+			}
+		}
+	})
+	return s, errors.Join(err, working.Wait())
 }
 
 // delay returns the median time in ms from the answer to a write until a waiting client has heard
