@@ -11,6 +11,7 @@
 //	make bench-collections                         # the five types beside Redis
 //	make bench-collections VALKEY=/path/to/server  # also beside a Valkey that waits for two disks
 //	make bench-long                                # small writes beside one long command
+//	make bench-values                              # large values, also on slow disks
 //	make bench-distance                            # nodes that are far apart, beside etcd
 //
 // All systems run on loopback at the same time, with the same keys. They are measured in turn,
@@ -72,6 +73,7 @@ var benchmarks = []benchmark{
 	{"long", "small writes beside one long command", measureLong},
 	{"collections", "collections beside Redis", measureCollections},
 	{"jobs", "job queues beside Redis", measureJobs},
+	{"values", "large values beside small writes, and on slow disks,", measureValues},
 	{"distance", "nodes that are far apart, beside etcd,", measureDistance},
 }
 
@@ -125,7 +127,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs.IntVar(&o.rounds, "rounds", 3, "rounds per workload and system; the median counts")
 	fs.DurationVar(&o.syncDelay, "sync-delay", 2*time.Millisecond, "measure writes again with this delay added to each sync; 0: skip this part")
 	fs.IntVar(&o.large, "large", 1_000_000, "keys or members in the parts that measure size; a multiple of 100,000")
-	fs.Func("only", "measure only the rows of the comparison, of -jobs, -long or -distance, whose name matches this `regexp`; no result file unless -out names one", func(s string) (err error) {
+	fs.Func("only", "measure only the rows of the comparison, of -jobs, -values, -long or -distance, whose name matches this `regexp`; no result file unless -out names one", func(s string) (err error) {
 		o.only, err = regexp.Compile(s)
 		return err
 	})

@@ -1,0 +1,17 @@
+package main
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+func TestEachTrialOfValuesHasAFigureForEachUnit(t *testing.T) {
+	ctx, redis := t.Context(), testRedis(t).Leader
+	for _, trial := range []trial{largeTrial(ctx, options{round: 10 * time.Millisecond}, 500), bulkTrial(ctx, time.Millisecond)} {
+		figures, err := trial.run(contender{server: redis.Endpoint(), pid: redis.PID()})
+		if err != nil || len(figures) != len(trial.units) || slices.Max(figures) <= 0 {
+			t.Errorf("%s: figures %v, error %v", trial.name, figures, err)
+		}
+	}
+}
