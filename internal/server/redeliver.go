@@ -27,10 +27,10 @@ type redelivery struct {
 	running  sync.WaitGroup
 }
 
-func (s *Server) openRedelivery(try redeliver.Runner) {
+func (s *Server) openRedelivery(peek func(command.Call) command.Reply, try redeliver.Runner) {
 	log := logging.Limit(s.log)
 	if !s.cfg.redeliver.Empty() {
-		s.redelivery.tracker = redeliver.New(redeliver.Config{Patterns: s.cfg.redeliver, Try: try, Log: log})
+		s.redelivery.tracker = redeliver.New(redeliver.Config{Patterns: s.cfg.redeliver, Try: try, Peek: peek, Log: log})
 	}
 	s.redelivery.detector = redeliver.NewDetector(s.cfg.redeliver, s.log)
 	reached := false

@@ -121,6 +121,23 @@ func TestJobThatItsClientHasDoesNotReturn(t *testing.T) {
 	})
 }
 
+func TestJobThatRQIsSlowToBeginSurvivesItsNode(t *testing.T) {
+	t.Parallel()
+	protectRQ := func(cfg *Config) { cfg.redeliver, _ = redeliver.ParsePatterns("rq:queue:*") }
+	withRack(t, 3, protectRQ, func(r *rack) {
+		m := r.roles()[1]
+		for _, id := range []string{"slow", "begun", "deleted"} {
+			m.dial("SELECT 4", "HSET rq:job:"+id+" status queued", "RPUSH rq:queue:default "+id, "BLPOP rq:queue:default 1")
+		}
+		time.Sleep(3 * time.Second)
+		m.dial("SELECT 4", "HSET rq:job:begun status started", "DEL rq:job:deleted")
+		time.Sleep(time.Second)
+		r.kill(m)
+		time.Sleep(jobsAreBack)
+		r.wantList(4, "rq:queue:default", "slow")
+	})
+}
+
 func TestClientThatAlwaysResetsDoesNotGetAJobForEver(t *testing.T) {
 	t.Parallel()
 	withRack(t, 3, protectQueues, func(r *rack) {

@@ -67,7 +67,6 @@ func TestBusyWorkersLoseNoJobWhenTheirNodeIsKilled(t *testing.T) {
 	}
 	for range kills {
 		f.each("a backlog", f.queues, func(q *queueRun) error { return f.holdBacklog(q, backlogs[q.name]) })
-		f.each("the start of a job", f.queues[2:], (*queueRun).awaitHeldJob)
 		f.own, _ = c.findRoles()
 		f.each("the release", f.queues, func(q *queueRun) error { return os.Remove(filepath.Join(q.dir, "hold")) })
 		f.each("half of the backlog", f.queues[:1], func(q *queueRun) error {
@@ -92,13 +91,6 @@ func (f *fleet) holdBacklog(q *queueRun, n int) error {
 		q.await(q.enqueued[len(q.enqueued)-1:]),
 		os.WriteFile(filepath.Join(q.dir, "hold"), nil, 0o600),
 		f.poll(func(context.Context) error { return q.produce(n, busyKind) }))
-}
-
-// awaitHeldJob waits until a job of RQ waits for the release, and so keeps touching the file "held".
-// RQ forks and connects anew for each job, which may take over a second beside busy producers. A kill
-// after that second loses the job ("Limits of redelivery" in docs/queues.md).
-func (r *queueRun) awaitHeldJob() error {
-	return errors.Join(os.RemoveAll(filepath.Join(r.dir, "held")), r.await([]string{"held"}))
 }
 
 // withPrintedSettings returns the program as docs/queues.md sets it up.

@@ -120,6 +120,7 @@ func (c *Conn) endPop(j *job, call *command.Call, reply command.Reply) {
 		return
 	}
 	j.list, j.celery = string(list), ofCelery(call, popped[0])
+	j.rqStatus = rqStatusOf(call.DB, list, popped[0])
 	c.unrendered = append(c.unrendered, j)
 }
 

@@ -3,6 +3,7 @@ package redeliver
 import (
 	"time"
 
+	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/delivery"
 )
 
@@ -53,9 +54,10 @@ type job struct {
 	state      state
 	list       string
 	celery     bool
-	refused    bool      // a later write of the connection has found no room; see Conn.Answered
-	confirming bool      // a pop or a report has the confirmation
-	reportedAt time.Time // when the leader was last told of the job
+	rqStatus   *command.Call // nil unless RQ has yet to begin the job
+	refused    bool          // a later write of the connection has found no room; see Conn.Answered
+	confirming bool          // a pop or a report has the confirmation
+	reportedAt time.Time     // when the leader was last told of the job
 
 	end        int64 // the reply ends at this position, or earlier
 	last       Progress
@@ -93,7 +95,8 @@ func (j *job) observe(p Progress, now time.Time) {
 // confirmable reports whether the leader must be told how the delivery has ended.
 func (j *job) confirmable() bool {
 	needed := startTime
-	if (j.celery || j.refused) && j.conn.t.Paused() == 0 {
+	mayBeDropped := j.celery || j.refused || j.rqStatus != nil
+	if mayBeDropped && j.conn.t.Paused() == 0 {
 		needed = longStartTime
 	}
 	return j.state == delivered || j.state == reset || j.state == rendered && j.held >= needed && !j.broken()

@@ -17,7 +17,8 @@
 //   - The connection has lasted for another second. By then a library has begun the job.
 //   - The client closes the connection, and has read everything.
 //
-// The last two need more care with Celery (celery.go), and after a refused write (Conn.Answered).
+// The last two need more care with Celery (celery.go) and RQ (rq.go), and after a refused write
+// (Conn.Answered).
 //
 // A confirmation travels with the connection's next pop. Otherwise it goes into the node's next
 // report, which overtakes other writes as the renewal of a lease does.
@@ -54,7 +55,8 @@ type Runner func(ctx context.Context, calls []command.Call) []command.Reply
 // Config has what a Tracker needs of its node.
 type Config struct {
 	Patterns Patterns
-	Try      Runner // does not wait for a leader
+	Try      Runner                           // does not wait for a leader
+	Peek     func(command.Call) command.Reply // reads this node's own data
 	Log      *slog.Logger
 }
 
@@ -145,6 +147,7 @@ func (t *Tracker) Run(ctx context.Context) {
 			return
 		}
 		t.observe()
+		t.noteStarts()
 		if confirmed, renewed := t.beginReport(); len(confirmed)+len(renewed) > 0 {
 			reporting.Go(func() { t.report(ctx, confirmed, renewed) })
 		}

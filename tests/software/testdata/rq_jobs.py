@@ -19,7 +19,6 @@ def job(name):
         raise RuntimeError("the first attempt fails")
     if name.startswith("busy"):
         while Path(os.environ["DONE"], "hold").exists():
-            Path(os.environ["DONE"], "held").touch()
             time.sleep(0.02)
         time.sleep(random.uniform(0.01, 0.03))
     with Path(os.environ["DONE"], name).open("a") as runs:
