@@ -29,7 +29,7 @@ const (
 const Redeliver = "queue:*,celery*,rq:queue:*"
 
 // rights are those of an application in docs/users.md.
-const rights = "+@all -@dangerous +info"
+const rights = "+@all -@dangerous +info +role"
 
 // CreateUser returns the command that creates User, with the keys and channels that match the
 // patterns. Redis accepts it too.
