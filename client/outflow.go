@@ -77,6 +77,8 @@ func (o *operation) awaitRoom(w way) (flight, error) {
 	}
 	f.delay = f.outflow.delay()
 	if o.settling { // it is the rest of a try that has had its turn
+		// Its request waits for the large writes in flight. Starting anew would use up its time.
+		f.delay = max(f.delay, o.core.largeWrites.delay())
 		return f, nil
 	}
 	if w.large() && o.overdue > 0 && o.settleAt().IsZero() {
