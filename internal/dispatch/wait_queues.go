@@ -38,7 +38,7 @@ type queueName struct{ key, queue string }
 type waitQueue struct {
 	waiters list.List     // oldest first
 	turn    *list.Element // the oldest waiter without a queued attempt, or nil
-	queued  int           // counts the waiters with one
+	queued  int           // counts the queued attempts that were made for this key
 	// outdated is the newest revision of the key from which a waiter has taken something, or 0. A
 	// follower may still show it after the leader's answer.
 	outdated uint64
@@ -108,7 +108,7 @@ func (qs *waitQueues) leave(w *waiter) {
 		if w.trying && w.from.key == i {
 			q.outdated = max(q.outdated, w.from.revision)
 		}
-		if w.queued {
+		if w.queued && w.from.key == i {
 			q.endAttemptLocked()
 		}
 		if p.hasTurn() {
@@ -227,8 +227,10 @@ func (qs *waitQueues) noteQueued(w *waiter) {
 		return
 	}
 	w.queued = true
-	for _, p := range w.positions {
-		p.queue.queued++
+	for i, p := range w.positions {
+		if w.from.key == i {
+			p.queue.queued++
+		}
 		if p.hasTurn() {
 			p.queue.passTurnLocked()
 		}
@@ -245,12 +247,14 @@ func (qs *waitQueues) failAttempt(w *waiter) {
 		return
 	}
 	w.queued = false
-	for _, p := range w.positions {
+	for i, p := range w.positions {
 		q := p.queue
 		if q.turn == nil || waiterAt(q.turn).number > w.number {
 			q.turn = p.at
 		}
-		q.endAttemptLocked()
+		if w.from.key == i {
+			q.endAttemptLocked()
+		}
 	}
 }
 

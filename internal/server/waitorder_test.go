@@ -49,3 +49,27 @@ func TestIdleWorkersGetABurstOfJobsTogetherAndInTheirOrder(t *testing.T) {
 		}
 	})
 }
+
+func TestWorkersOfABusyQueueStarveNoWaiterOfTheirSecondQueue(t *testing.T) {
+	t.Parallel()
+	withSlowSyncs(t, func(r *rack, delay func(syncTimes)) {
+		delay(always(5 * time.Millisecond))
+		at := r.leader()
+		at.do("RPUSH high" + strings.Repeat(" job", 2000))
+		idle := at.dial().send("BRPOP low 0.4")
+		var busy sync.WaitGroup
+		defer busy.Wait()
+		for i := range 25 {
+			time.Sleep(time.Millisecond)
+			busy.Go(func() {
+				worker := at.dial()
+				for range 70 {
+					worker.send("BRPOP high low 2").gets("high job")
+					time.Sleep(time.Duration(i) * 400 * time.Microsecond)
+				}
+			})
+		}
+		at.do("LPUSH low job")
+		idle.gets("low job")
+	})
+}
