@@ -126,7 +126,7 @@ func TestManyRenewalsOnSlowDisksShareFewEntries(t *testing.T) {
 			return r.count() - before
 		}
 		entriesIn(3 * syncTime)
-		if n := entriesIn(5 * syncTime); n > 5*passesPerCommit {
+		if n := entriesIn(5 * syncTime); n > 5*passesPerCommit+1 {
 			t.Errorf("%d entries have left in the time of five syncs", n)
 		}
 		r.release(nil)

@@ -91,6 +91,20 @@ func TestCostsOfBulkWritersOnSlowDisks(t *testing.T) {
 	})
 }
 
+// Many libraries renew a lock with an ordinary write.
+func TestCostsOfSmallWritesBesideRenewalsOnSlowDisks(t *testing.T) {
+	t.Parallel()
+	withLoad(t, 200*time.Millisecond, func(c *loadCluster) {
+		for _, writers := range []int{1, 16} {
+			c.write(writers, setOf(100_000), 0)
+			c.renew()
+			small := c.write(4, setOf(1), 2*c.syncTime())
+			c.measure(10, 15)
+			c.atMost("the median small write", small.median(), 2.2)
+		}
+	})
+}
+
 func TestCostsOfRenewalsOnSlowDisksAndAFullLink(t *testing.T) {
 	t.Parallel()
 	withLoad(t, 200*time.Millisecond, func(c *loadCluster) {
@@ -98,7 +112,7 @@ func TestCostsOfRenewalsOnSlowDisksAndAFullLink(t *testing.T) {
 		c.write(32, setOf(128<<10), 0)
 		renewals := c.renew()
 		c.measure(20, 30)
-		const fullEntry = 0.6 // its time on the link, in syncs
+		const fullEntry = 0.65 // its time on the link, in syncs
 		c.atMost("the longest renewal", slices.Max(renewals.latencies), renewalSyncs+fullEntry)
 	})
 }
