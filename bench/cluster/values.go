@@ -23,7 +23,8 @@ const (
 	bulkBytes   = 128 << 10
 	slowSync    = 200 * time.Millisecond
 	// A leader has the time of warmUpSyncs to adapt to its disk. Then that of countedSyncs counts.
-	warmUpSyncs, countedSyncs = 10, 20
+	// It is long enough for each round to have about one new segment, which stops all writes.
+	warmUpSyncs, countedSyncs = 10, 90
 )
 
 // measureValues measures only builds of raftcask. A Redis would rewrite its log during their turns.
