@@ -14,7 +14,7 @@ const (
 )
 
 // disksHolder keeps the name of the embedded field unexported.
-type disksHolder = flow.DisksHolder
+type disksHolder = flow.DisksHolder //nolint:unused // flow.DisksOf uses it
 
 // followDisks tells the windows of this node how long the syncs of a commit take.
 func (g *Group) followDisks(v speeds, leader string) {

@@ -21,8 +21,10 @@ const (
 	Secret = "raftcask-secret-aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaak2vik"
 	// AdminPassword is the password of the user default, whom only the operator uses.
 	AdminPassword = "the-password-of-the-operator"
-	// User and Password are the login of all applications.
-	User, Password = "app", "the-password-of-the-application"
+	// User is the name with which all applications log in.
+	User = "app"
+	// Password is the password of User.
+	Password = "the-password-of-the-application"
 )
 
 // Redeliver has the patterns of docs/queues.md.
