@@ -112,8 +112,9 @@ func TestCostsOfRenewalsOnSlowDisksAndAFullLink(t *testing.T) {
 		c.write(32, setOf(128<<10), 0)
 		renewals := c.renew()
 		c.measure(20, 30)
-		const fullEntry = 0.65 // its time on the link, in syncs
-		c.atMost("the longest renewal", slices.Max(renewals.latencies), renewalSyncs+fullEntry)
+		const oneMiB = 1.3 // its time on the link, in syncs; docs/reference/limits.md allows it
+		c.atMost("the median renewal", renewals.median(), renewalSyncs)
+		c.atMost("the longest renewal", slices.Max(renewals.latencies), renewalSyncs+oneMiB)
 	})
 }
 
