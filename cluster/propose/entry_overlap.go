@@ -10,8 +10,8 @@ import "time"
 // overlay of all earlier ones, and is answered after them. If raft loses one, it loses all later
 // ones of that term too.
 
-// maxOverlapping is the most entries in flight: those that leave after the gap, and as many full
-// ones as the window allows.
+// maxOverlapping limits the entries in flight: those that leave after the gap, and as many full
+// ones as the window allows. Only renewals may exceed it.
 const maxOverlapping = 32
 
 func (p *Proposer) gap() time.Duration {

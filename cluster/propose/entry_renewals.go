@@ -22,6 +22,9 @@ import (
 const (
 	// passesPerCommit is how many passes may leave in the time of a commit.
 	passesPerCommit = 4
+	// maxWithPasses is the most entries in flight. When the disks of distant nodes become slow, other
+	// writes fill maxOverlapping during the first sync.
+	maxWithPasses = maxOverlapping + 3*passesPerCommit
 	// passBytes limits the other writes in a pass beside bulk writers.
 	passBytes = 8 << 10
 	// commitsPerSlack is about how many commits Options.Slack stands for.
@@ -34,7 +37,7 @@ func (p *Proposer) renewalsPassLocked(b *builder) bool {
 		return false
 	}
 	crowded := len(p.inFlight) > 1
-	return crowded && len(p.inFlight) < maxOverlapping && !time.Now().Before(b.nextPass)
+	return crowded && len(p.inFlight) < maxWithPasses && !time.Now().Before(b.nextPass)
 }
 
 // beginPassLocked makes the new entry a pass, and sets the time of the next one.

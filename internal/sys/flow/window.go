@@ -140,11 +140,12 @@ func (w *Window) follow(f Flight) {
 // while it is busy, and the window would stay narrow for as long as its writers go on.
 //
 // No router lengthens a sync, but our own bytes do. So their time does not count, and nothing
-// counts once the window is wide.
+// counts once the window is wide. On a disk with very little bandwidth, the window and the syncs
+// would still lengthen each other, so Margin counts at most. Longer syncs empty the way anyhow.
 func (w *Window) followDisks(f Flight) {
 	if w.Bytes() > narrowBytes {
 		return
 	}
 	writing := time.Duration(f.Bytes) * time.Second / throttledDiskRate
-	w.usual = max(w.usual, min(f.Usual, f.Sync-writing))
+	w.usual = max(w.usual, min(f.Usual, f.Sync-writing, Margin))
 }
