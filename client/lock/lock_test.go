@@ -23,6 +23,9 @@ import (
 // usualTTL is the time to live in the examples.
 const usualTTL = 10 * time.Second
 
+// release is a part of the request that releases a lock.
+const release = "\r\nleave\r\n"
+
 func open() *client.Client {
 	c, err := client.New(client.Options{Addrs: []string{demo.Start()}, Timeout: time.Minute, AttemptTimeout: time.Minute})
 	if err != nil {
@@ -69,10 +72,10 @@ func ExampleAcquire() {
 		fmt.Println(err)
 		return
 	}
-	fmt.Println("token", l.Token(), l.Context().Err())
+	fmt.Println("has a token:", l.Token() > 0, l.Context().Err())
 	fmt.Println(l.Release())
 	// Output:
-	// token 1 <nil>
+	// has a token: true <nil>
 	// <nil>
 }
 
@@ -80,12 +83,12 @@ func ExampleLead() {
 	c := open() // open calls client.New
 	defer c.Close()
 	err := lock.Lead(context.Background(), c, "scheduler", 10*time.Second, func(ctx context.Context, token int64) error {
-		fmt.Println("leading with token", token)
+		fmt.Println("leading with a token:", token > 0)
 		return nil // a real function would work until ctx ends
 	})
 	fmt.Println(err)
 	// Output:
-	// leading with token 1
+	// leading with a token: true
 	// <nil>
 }
 
@@ -235,7 +238,7 @@ func TestWorkEndsBeforeTheLockIsFree(t *testing.T) {
 	var l atomic.Pointer[lock.Lock]
 	c := openVia(t, func(conn net.Conn) net.Conn {
 		return seen{conn, func(b []byte) {
-			if bytes.Contains(b, []byte("DELEX")) && l.Load().Context().Err() == nil {
+			if bytes.Contains(b, []byte(release)) && l.Load().Context().Err() == nil {
 				t.Error("the lock is given up, and its context has not ended")
 			}
 		}}
@@ -252,22 +255,24 @@ func TestWorkEndsBeforeTheLockIsFree(t *testing.T) {
 func TestLeadEndsWithItsWork(t *testing.T) {
 	t.Parallel() // it waits for a renewal
 	c := openVia(t, nil)
-	failed, last := errors.New("failed"), int64(0)
-	err := lock.Lead(t.Context(), c, "k", usualTTL, func(ctx context.Context, token int64) error {
-		if last = token; token == 1 {
+	failed := errors.New("failed")
+	terms := 0
+	err := lock.Lead(t.Context(), c, "k", usualTTL, func(ctx context.Context, _ int64) error {
+		terms++
+		if terms == 1 {
 			if _, err := c.Delete(ctx, "k"); err != nil { // as if the lock had expired
 				return err
 			}
 			<-ctx.Done()
 			return ctx.Err()
 		}
-		if token > 2 {
+		if terms > 2 {
 			return nil
 		}
 		return failed
 	})
-	if !errors.Is(err, failed) || last != 2 {
-		t.Errorf("Lead ended after token %d: %v", last, err)
+	if !errors.Is(err, failed) || terms != 2 {
+		t.Errorf("Lead ended after %d terms: %v", terms, err)
 	}
 }
 
@@ -296,7 +301,7 @@ func TestReleasedLockStaysFree(t *testing.T) {
 func TestReleaseOfALostLockSaysSo(t *testing.T) {
 	t.Parallel() // it waits most of the time
 	var cut atomic.Bool
-	c := openVia(t, func(conn net.Conn) net.Conn { return cutAt{conn, "DELEX", &cut} })
+	c := openVia(t, func(conn net.Conn) net.Conn { return cutAt{conn, release, &cut} })
 	l := acquire(t, c, usualTTL)
 	if err := c.Set(t.Context(), "k", []byte("another holder")); err != nil { // as if the lock had expired
 		t.Fatal(err)
@@ -306,6 +311,9 @@ func TestReleaseOfALostLockSaysSo(t *testing.T) {
 		t.Errorf("release: %v", err)
 	}
 }
+
+// granted answers an attempt with the token 1.
+const granted = "*5\r\n:1\r\n:0\r\n:0\r\n:0\r\n:0"
 
 const noLeader = "-CLUSTERDOWN not applied: no leader is known"
 
@@ -332,8 +340,6 @@ func serveFake(conn net.Conn, write func() string) {
 		}
 		var reply string
 		switch strings.TrimSpace(line) {
-		case "GET":
-			reply = "_"
 		case "EVALSHA", "SET", "DELEX":
 			reply = write()
 		case "PING":
@@ -363,7 +369,10 @@ func TestLockEndsBeforeSomebodyElseCanHaveIt(t *testing.T) {
 				done++
 				begin = time.Now()
 				time.Sleep(time.Second)
-				return ":1"
+				if done > 1 {
+					return "+OK"
+				}
+				return granted
 			})
 			defer c.Close()
 			const ttl = time.Minute
@@ -387,7 +396,7 @@ func TestLockTakenAfterAnOutageIsHeld(t *testing.T) {
 			if tries > 2 {
 				return noLeader
 			}
-			return ":1"
+			return granted
 		})
 		defer c.Close()
 		l := acquire(t, c, usualTTL)
@@ -403,7 +412,7 @@ func TestLockTakenAfterAnOutageIsHeld(t *testing.T) {
 // finds no such lock.
 func TestReleasedLockIsNotCalledLost(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
-		answers := []string{":1", "-UNKNOWN leadership was lost", ":0"}
+		answers := []string{granted, "-UNKNOWN leadership was lost", ":0"}
 		c := openFake(t, func() string {
 			answer := answers[0]
 			answers = answers[1:]
@@ -426,7 +435,7 @@ func TestBusyLeaderEndsNoElection(t *testing.T) {
 			case tries < 3:
 				return "-ERR not applied: the script took longer than the limit of 500ms"
 			case tries == 3:
-				return ":1"
+				return granted
 			}
 			return noLeader
 		})

@@ -1,11 +1,14 @@
 package lock
 
+// This file tells a waiter when it has been handed the lock, or should make another attempt.
+
 import (
 	"context"
 	"errors"
 	"math/rand/v2"
 	"slices"
-	"sync/atomic"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/raftcask/raftcask/client"
@@ -17,74 +20,125 @@ const (
 	longestPause = 200 * time.Millisecond
 )
 
-// waiter waits for a lock that somebody else has. It watches the lock's key. If the cluster has no
-// watches yet, or the user may not use them, it polls.
-type waiter struct {
-	client *client.Client
-	name   string
-	pause  time.Duration
-
-	stop     func()        // ends the watch; nil before it has begun
-	free     chan struct{} // the lock may have become free
-	watching atomic.Bool
+// watcher watches a claim's place, so that a release wakes only the waiter that gets the lock. The
+// first waiter and those without a place watch the lock's key too, because not every holder hands
+// the lock over. If the cluster has no watches yet, or the user may not use them, the claim polls.
+//
+// Its fields belong to the goroutine of Acquire.
+type watcher struct {
+	claim *claim
+	// keys are being watched. The list is empty while no watch runs.
+	keys []string
+	// stop ends the watch, and waits for its goroutine.
+	stop    func()
+	notices chan notice
+	polls   bool
+	pause   time.Duration
 }
 
-// wait returns when the next attempt is worthwhile, or with the error of ctx. taken is false if the
-// last attempt has failed without an answer.
-func (w *waiter) wait(ctx context.Context, taken bool) error {
-	if taken && w.stop == nil {
-		w.watch(ctx)
-	}
-	var retry <-chan time.Time
-	if !taken || !w.watching.Load() {
-		w.pause = min(max(2*w.pause, firstPause), longestPause)
-		retry = time.After(w.pause/2 + rand.N(w.pause/2))
-	}
-	if taken && retry == nil {
-		retry = w.expiry(ctx)
-	}
-	select {
-	case <-retry:
-	case <-w.free:
-	case <-ctx.Done():
-	}
-	return ctx.Err()
+// notice ends a wait. With a token or an error, it is the last one of its watch.
+type notice struct {
+	// attempt is the number in the place, or 0 if the notice is not from the place.
+	attempt int64
+	token   int64
+	err     error
 }
 
-// expiry returns a channel that fires when the lock expires unless it is renewed, or nil. The watch
-// learns of that only when the cluster has removed the key, which is late if many keys expire.
-func (w *waiter) expiry(ctx context.Context) <-chan time.Time {
-	left, err := w.client.TTL(ctx, w.name)
-	switch {
-	case errors.Is(err, client.ErrNotFound):
-		return time.After(0)
-	case err != nil || left == client.NoTTL:
-		return nil
-	}
-	return time.After(left + time.Millisecond)
+func (n notice) isLast() bool { return n.token > 0 || n.err != nil }
+
+func newWatcher(c *claim) *watcher {
+	return &watcher{claim: c, stop: func() {}, notices: make(chan notice)}
 }
 
-func (w *waiter) watch(ctx context.Context) {
+// follow makes sure that the watch has the keys that matter after an answer.
+func (w *watcher) follow(ctx context.Context, a answer) {
+	var keys []string
+	if w.claim.ticket > 0 {
+		keys = append(keys, w.claim.place())
+	}
+	if a.first || !a.inLine {
+		keys = append(keys, w.claim.name)
+	}
+	if w.polls || slices.Equal(keys, w.keys) {
+		return
+	}
+	w.stop()
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
-	w.stop, w.free = func() { cancel(); <-ended }, make(chan struct{}, 1)
-	frees := func(e client.Event) bool { return e.Kind != client.EventSet }
+	w.keys = keys
+	w.stop = func() {
+		cancel()
+		<-ended
+	}
 	go func() {
 		defer close(ended)
-		for changes, err := range w.client.WatchKeys(ctx, []string{w.name}, client.WithoutValues()) {
-			// The lock may have been released before the watch began, and after it has failed.
-			if was := w.watching.Swap(err == nil); was != (err == nil) || slices.ContainsFunc(changes.Events, frees) {
-				select {
-				case w.free <- struct{}{}:
-				default:
-				}
-			}
-		}
+		w.claim.watch(ctx, keys, a.revision, w.notices)
 	}()
 }
 
-func (w *waiter) close() {
-	if w.stop != nil {
-		w.stop()
+// wait returns the token if the latest attempt is handed the lock. It returns 0 when another
+// attempt is worthwhile, after the timeout, or when ctx ends.
+func (w *watcher) wait(ctx context.Context, timeout time.Duration) (token int64) {
+	if w.polls {
+		timeout = min(timeout, w.nextPause())
 	}
+	select {
+	case n := <-w.notices:
+		if n.isLast() {
+			w.keys = nil
+			w.polls = n.err != nil && !errors.Is(n.err, client.ErrTooOld)
+		}
+		if n.attempt == w.claim.attempts {
+			return n.token
+		}
+	case <-time.After(timeout):
+	case <-ctx.Done():
+	}
+	return 0
+}
+
+func (w *watcher) nextPause() time.Duration {
+	w.pause = min(max(2*w.pause, firstPause), longestPause)
+	return w.pause/2 + rand.N(w.pause/2)
+}
+
+// watch sends notices about the changes after a revision. It ends by itself with a handed lock,
+// because a canceled watch would cost the Client a connection.
+func (c *claim) watch(ctx context.Context, keys []string, revision int64, notices chan<- notice) {
+	var opts []client.WatchOption
+	mayHaveMissed := revision <= 0
+	if !mayHaveMissed {
+		opts = append(opts, client.After(client.CursorAt(revision)))
+	}
+	for changes, err := range c.client.WatchKeys(ctx, keys, opts...) {
+		n, found := c.lastNotice(changes.Events)
+		n.err = err
+		if !found && err == nil && !mayHaveMissed {
+			continue
+		}
+		mayHaveMissed = false
+		select {
+		case notices <- n:
+		case <-ctx.Done():
+			return
+		}
+		if n.isLast() {
+			return
+		}
+	}
+}
+
+// lastNotice finds the last event that has removed a key, or has notified the claim.
+func (c *claim) lastNotice(events []client.Event) (n notice, found bool) {
+	for _, e := range slices.Backward(events) {
+		if e.Kind != client.EventSet {
+			return notice{}, true
+		}
+		if words := strings.Fields(string(e.Value)); e.Key != c.name && len(words) == 3 {
+			n.attempt, _ = strconv.ParseInt(words[0], 10, 64) // 0 leads to another attempt
+			n.token, _ = strconv.ParseInt(words[2], 10, 64)   // the same
+			return n, true
+		}
+	}
+	return notice{}, false
 }

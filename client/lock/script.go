@@ -1,0 +1,261 @@
+package lock
+
+// This file has the part of a lock that runs on the leader. It uses only commands of release 0.10.
+//
+//	NAME               the holder's id; it expires
+//	NAME:token         the last token; with LeaveNoKeys it expires, and a release deletes it
+//	NAME:lock-line     a sorted set of the waiters' ids, by their tickets
+//	NAME:lock-line:ID  a waiter's place; it expires unless the waiter repeats its attempt
+//	NAME:lock-state    a hash with the times of the gaps, and the waiters' shortest time to live
+//
+// NAME alone decides who holds the lock. The last three keys only decide who comes next, so losing
+// them does no more harm than a change of order. They expire with the last place.
+
+import "github.com/raftcask/raftcask/client"
+
+// script runs one of the two functions in operationsLua. KEYS are NAME and NAME:token. ARGV has the
+// function's name, the caller's id, its time to live in ms, and the function's arguments. One
+// script serves both functions, so that the leader already knows it at a release.
+var script = client.NewScript(commonLua + tokensLua + lineLua + gapsLua + operationsLua)
+
+const (
+	tokenSuffix = ":token"
+	placeInfix  = ":lock-line:"
+)
+
+const commonLua = `
+local call, may = redis.call, redis.acl_check_cmd
+local name, counter, me, ttl = KEYS[1], KEYS[2], ARGV[2], tonumber(ARGV[3])
+local line, state = name .. ':lock-line', name .. ':lock-state'
+local function place(id) return name .. '` + placeInfix + `' .. id end
+`
+
+// tokensLua issues tokens that rise even if the counter is lost or set back.
+//
+// A token never exceeds the revision of the write that issues it. So the cluster's revision is a
+// floor: no earlier token is above it, and a restore raises it. The revision of NAME is a floor
+// too, while its holder has not changed. A revision is -1 until its write has an index in the log.
+// Without a floor, the holder gets the token 0, and makes another attempt for a real one.
+//
+// Programs of 0.10 add 1 to the counter, which keeps the rule. A counter without an expiry may be
+// theirs, so it never gets one.
+const tokensLua = `
+local function clusterRevision(prefix)
+  if not may('RANGE', prefix) then return -1 end
+  return call('RANGE', prefix, 'COUNT', '1', 'NOVALUES')[1]
+end
+
+local function issue(floor, fate)
+  if floor < 0 then return 0 end
+  local last = tonumber(call('GET', counter) or 0)
+  if not last or last % 1 ~= 0 or last >= 2^53 - 1 then
+    error('the key with the last token must hold a whole number below 2^53 - 1')
+  end
+  local token = math.max(last, floor) + 1
+  if fate == 'drop' and call('PTTL', counter) ~= -1 then
+    call('SET', counter, token, 'PX', ttl)
+  else
+    call('SET', counter, token)
+  end
+  return token
+end
+
+local function ownToken(held, plain, fate)
+  local floor = plain and -1 or clusterRevision(counter)
+  if floor >= 0 then return issue(floor, fate) end
+  if fate == 'keep' and not may('GETREV', name) then return issue(0, fate) end
+  if not held then return 0 end
+  return issue(call('GETREV', name)[2], fate)
+end
+`
+
+// lineLua keeps the line of waiters.
+//
+// A place holds "ATTEMPT FATE": the number of the attempt that wrote it, and whether the waiter
+// keeps or drops the counter. Each waiter watches its place. The function notify appends a token,
+// or 0 to ask for another attempt.
+//
+// A handed lock expires when the place would have expired. So the waiter can tell the lock's end by
+// its own clock, however late it hears of the lock. And waiters that die together are all gone
+// after one time to live, whether or not some of them were handed the lock.
+//
+// A ticket is at least the cluster's revision. So a waiter whose place has expired in an outage can
+// return with its ticket, ahead of those who came later.
+const lineLua = `
+local function mayUseLine()
+  return may('ZADD', line, '0', me) and may('CHANGES', 'KEY', line, 'KEY', state, 'KEY', place(me))
+end
+
+local function firstWaiter()
+  if call('EXISTS', line) == 0 then return nil end
+  while true do
+    local id = call('ZRANGE', line, '0', '0')[1]
+    if not id or call('EXISTS', place(id)) == 1 then return id end
+    call('ZREM', line, id)
+  end
+end
+
+local function lastWaiter()
+  local last = call('ZRANGE', line, '-1', '-1', 'WITHSCORES')
+  return last[1], tonumber(last[2] or 0)
+end
+
+local function newTicket(revision)
+  while true do
+    local id, ticket = lastWaiter()
+    if not id or call('EXISTS', place(id)) == 1 then return math.max(ticket + 1, revision) end
+    call('ZREM', line, id)
+  end
+end
+
+local function notify(id, floor)
+  local attempt, fate = string.match(call('GET', place(id)), '^(%d+) (%a+)')
+  local token = issue(floor, fate)
+  call('SET', place(id), string.format('%s %s %.0f', attempt, fate, token), 'KEEPTTL')
+end
+
+local function handOver(id, floor)
+  call('SET', name, id, 'PX', math.max(call('PTTL', place(id)), 1))
+  call('ZREM', line, id)
+  notify(id, floor)
+end
+
+local function outlastMe(key)
+  if call('PTTL', key) < ttl then call('PEXPIRE', key, ttl) end
+end
+`
+
+// gapsLua lets programs outside the line have the lock: those of 0.10, and users without the rights
+// for the line. They leave no trace while they wait, and can take only a free lock.
+//
+// So now and then a release leaves a gap, in which the line does not take the lock. An outsider
+// needs about three round trips. The first attempt in the gap shows how long one takes, and sets
+// the gap's end. Unused gaps take a fiftieth of the time, unless round trips exceed 50 ms. If the
+// counter shows that a gap was used, the next one comes when the present waiters have had the lock.
+//
+// The function now does without TIME, which an ACL of @read and @write lacks.
+const gapsLua = `
+local shortestGap, longestGap, tripsPerGap, gapsPerInterval, longestInterval = 20, 1000, 4, 50, 10000
+
+local function now() return call('PEXPIRETIME', line) - call('PTTL', line) end
+
+local function gapIsDue(first)
+  local due, round = unpack(call('HMGET', state, 'due', 'round'))
+  if not due then return false end
+  if now() >= tonumber(due) then return true end
+  return round and tonumber(call('ZSCORE', line, first)) > tonumber(round)
+end
+
+local function openGap()
+  call('HDEL', state, 'length', 'round')
+  call('HSET', state, 'began', now(), 'token', call('GET', counter) or '')
+end
+
+local function advanceGap()
+  local began, length, token = unpack(call('HMGET', state, 'began', 'length', 'token'))
+  if not began then return 0 end
+  local passed = math.abs(now() - began)
+  if not length then
+    length = math.min(math.max(tripsPerGap * passed, shortestGap), longestGap)
+    call('HSET', state, 'length', length)
+  end
+  local left = length - passed
+  if left > 0 then return left end
+  call('HDEL', state, 'began')
+  call('HSET', state, 'due', now() + math.min(gapsPerInterval * length, longestInterval))
+  if token ~= (call('GET', counter) or '') then
+    local _, ticket = lastWaiter()
+    call('HSET', state, 'round', ticket)
+  end
+  return 0
+end
+`
+
+// operationsLua has what callers ask for. Both functions may be repeated.
+//
+// attempt takes the lock, or else joins the line or renews the caller's place. It returns the
+// fields of an answer. A waiter must return within the shortest time to live in the line, because
+// the lock may be handed to a waiter that then dies.
+//
+// leave gives up the lock and the place, and returns 1 if the caller was the holder. If an attempt
+// may still be on its way, the place says "left" for one time to live, which makes the attempt void.
+const operationsLua = `
+local function join(number, fate, ticket, pause)
+  local revision = clusterRevision(place(me))
+  if ticket == 0 then ticket = tonumber(call('ZSCORE', line, me) or newTicket(revision)) end
+  call('ZADD', line, ticket, me)
+  call('SET', place(me), number .. ' ' .. fate, 'PX', ttl)
+  outlastMe(line)
+  local shortest = tonumber(call('HGET', state, 'ttl') or ttl + 1)
+  if ttl < shortest then
+    call('HSET', state, 'ttl', ttl)
+    call('HSETNX', state, 'due', now() + gapsPerInterval * shortestGap)
+  end
+  outlastMe(state)
+  local isFirst = call('ZRANGE', line, '0', '0')[1] == me
+  return {-1, math.min(pause, shortest), ticket, revision, isFirst and 1 or 0}
+end
+
+local function untilExpiry()
+  local left = may('PTTL', name) and call('PTTL', name) or -1
+  return left < 0 and ttl or left + 1
+end
+
+local function attempt(manner, number, fate, ticket)
+  local lined = manner ~= 'plain' and mayUseLine()
+  if lined and call('GET', place(me)) == 'left' then return {-1, ttl, 0, 0, 0} end
+  local holder = call('GET', name)
+  local first = lined and firstWaiter()
+  local gapLeft = 0
+  if first and not holder then gapLeft = advanceGap() end
+  local free = not holder and gapLeft == 0
+  local myTurn = free and (not first or first == me)
+  if holder == me or myTurn then
+    local token = ownToken(holder == me, manner == 'plain', fate)
+    call('SET', name, me, 'PX', ttl)
+    if first then call('ZREM', line, me) end
+    return {token, 0, 0, 0, 0}
+  end
+  if free then handOver(first, -1) end
+  local pause = gapLeft > 0 and gapLeft or untilExpiry()
+  if lined and manner == 'wait' then return join(number, fate, tonumber(ticket), pause) end
+  return {-1, pause, 0, 0, 0}
+end
+
+local function leaveLine(inDoubt)
+  local wasFirst = false
+  if call('EXISTS', line) == 1 then
+    wasFirst = firstWaiter() == me
+    call('ZREM', line, me)
+  end
+  if inDoubt then call('SET', place(me), 'left', 'PX', ttl) else call('DEL', place(me)) end
+  return wasFirst
+end
+
+local function leave(inDoubt)
+  local lined = mayUseLine()
+  local holder = call('GET', name)
+  local wasFirst = lined and leaveLine(inDoubt == 'true')
+  local first = lined and firstWaiter()
+  if holder ~= me then
+    if first and (wasFirst or not holder) then notify(first, -1) end
+    return 0
+  end
+  if first and not gapIsDue(first) then
+    handOver(first, may('GETREV', name) and call('GETREV', name)[2] or -1)
+    return 1
+  end
+  call('DELEX', name)
+  if may('PTTL', counter) and call('PTTL', counter) >= 0 then call('DELEX', counter) end
+  if first then
+    openGap()
+    notify(first, -1)
+  elseif lined then
+    call('DEL', state)
+  end
+  return 1
+end
+
+if ARGV[1] == 'leave' then return leave(ARGV[4]) end
+return attempt(unpack(ARGV, 4))
+`
