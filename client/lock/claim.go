@@ -64,10 +64,13 @@ type answer struct {
 func (c *claim) acquire(ctx context.Context, m manner) (token int64, until time.Time, _ error) {
 	w := newWatcher(c)
 	defer w.stop()
+	waited := false
 	for {
 		a, err := c.attempt(ctx, m)
 		until = renewal.End(a.sent, c.ttl)
 		switch {
+		case waited && isOutOfMemory(err): // a standby must still be there when memory is free again
+			w.wait(ctx, w.nextPause())
 		case err != nil && !passes(err):
 			return 0, until, fmt.Errorf("lock: take %q: %w", c.name, err)
 		case err != nil:
@@ -80,6 +83,7 @@ func (c *claim) acquire(ctx context.Context, m manner) (token int64, until time.
 		case m == mannerTry:
 			return 0, until, ErrTaken
 		default:
+			waited = true
 			w.follow(ctx, a)
 			token = w.wait(ctx, min(a.pause, time.Until(a.sent.Add(c.ttl/3)), longestWait))
 			// With less time left, the first renewal might not survive a failover.
@@ -149,6 +153,11 @@ func scan(reply any, into ...*int64) error {
 		return fmt.Errorf("unexpected answer %.100v", reply)
 	}
 	return nil
+}
+
+func isOutOfMemory(err error) bool {
+	refused, ok := errors.AsType[*client.ServerError](err)
+	return ok && refused.Code() == "OOM"
 }
 
 // scriptStopped begins the answer to a script that took too much time or memory. The script of a

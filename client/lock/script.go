@@ -151,7 +151,7 @@ local function openGap()
   call('HSET', state, 'began', now(), 'token', call('GET', counter) or '')
 end
 
-local function advanceGap()
+local function advanceGap(holder)
   local began, length, token = unpack(call('HMGET', state, 'began', 'length', 'token'))
   if not began then return 0 end
   local passed = math.abs(now() - began)
@@ -159,6 +159,7 @@ local function advanceGap()
     length = math.min(math.max(tripsPerGap * passed, shortestGap), longestGap)
     call('HSET', state, 'length', length)
   end
+  if holder then return 0 end
   local left = length - passed
   if left > 0 then return left end
   call('HDEL', state, 'began')
@@ -206,14 +207,16 @@ local function attempt(manner, number, fate, ticket)
   if lined and call('GET', place(me)) == 'left' then return {-1, ttl, 0, 0, 0} end
   local holder = call('GET', name)
   local first = lined and firstWaiter()
-  local gapLeft = 0
-  if first and not holder then gapLeft = advanceGap() end
+  local gapLeft = first and advanceGap(holder) or 0
   local free = not holder and gapLeft == 0
   local myTurn = free and (not first or first == me)
   if holder == me or myTurn then
     local token = ownToken(holder == me, manner == 'plain', fate)
     call('SET', name, me, 'PX', ttl)
-    if first then call('ZREM', line, me) end
+    if first then
+      call('ZREM', line, me)
+      call('DEL', place(me))
+    end
     return {token, 0, 0, 0, 0}
   end
   if free then handOver(first, -1) end

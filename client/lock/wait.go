@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/raftcask/raftcask/client"
@@ -29,8 +30,9 @@ type watcher struct {
 	claim *claim
 	// keys are being watched. The list is empty while no watch runs.
 	keys []string
-	// stop ends the watch, and waits for its goroutine.
-	stop    func()
+	// cancel ends the watch, whose goroutine is in running.
+	cancel  context.CancelFunc
+	running sync.WaitGroup
 	notices chan notice
 	polls   bool
 	pause   time.Duration
@@ -47,7 +49,7 @@ type notice struct {
 func (n notice) isLast() bool { return n.token > 0 || n.err != nil }
 
 func newWatcher(c *claim) *watcher {
-	return &watcher{claim: c, stop: func() {}, notices: make(chan notice)}
+	return &watcher{claim: c, cancel: func() {}, notices: make(chan notice)}
 }
 
 // follow makes sure that the watch has the keys that matter after an answer.
@@ -63,17 +65,14 @@ func (w *watcher) follow(ctx context.Context, a answer) {
 		return
 	}
 	w.stop()
-	ctx, cancel := context.WithCancel(ctx)
-	ended := make(chan struct{})
+	ctx, w.cancel = context.WithCancel(ctx)
 	w.keys = keys
-	w.stop = func() {
-		cancel()
-		<-ended
-	}
-	go func() {
-		defer close(ended)
-		w.claim.watch(ctx, keys, a.revision, w.notices)
-	}()
+	w.running.Go(func() { w.claim.watch(ctx, keys, a.revision, w.notices) })
+}
+
+func (w *watcher) stop() {
+	w.cancel()
+	w.running.Wait()
 }
 
 // wait returns the token if the latest attempt is handed the lock. It returns 0 when another

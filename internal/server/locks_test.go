@@ -1,0 +1,422 @@
+package server
+
+// These tests run package client/lock against whole clusters, in virtual time.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/client/lock"
+)
+
+const (
+	lockTTL = 12 * time.Second
+	// promptly is far below the time after which a waiter asks again by itself.
+	promptly = 200 * time.Millisecond
+)
+
+// locking is a cluster with the lock "k". It checks each holder against the one before.
+type locking struct {
+	*holding
+	options lock.Options
+	last    atomic.Pointer[lock.Lock]
+}
+
+func withLocking(t *testing.T, test func(l *locking), changes ...func(cfg *Config)) {
+	t.Parallel()
+	changes = append(changes, func(cfg *Config) { cfg.Host.Compute = nil })
+	withHolding(t, func(h *holding) { test(&locking{holding: h}) }, changes...)
+}
+
+// contender is a program with a client of its own.
+type contender struct {
+	db *client.Client
+	// scripts counts the scripts that it has sent.
+	scripts atomic.Int64
+	// deafUntil holds back the replies to it, in Unix nanoseconds.
+	deafUntil atomic.Int64
+	cancel    context.CancelFunc
+	result    chan *lock.Lock
+}
+
+type contenderConn struct {
+	net.Conn
+	of *contender
+}
+
+func (c contenderConn) Write(b []byte) (int, error) {
+	c.of.scripts.Add(int64(strings.Count(string(b), "EVALSHA")))
+	return c.Conn.Write(b)
+}
+
+func (c contenderConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	time.Sleep(time.Until(time.Unix(0, c.of.deafUntil.Load())))
+	return n, err
+}
+
+// contender returns a program whose user has the ACL rules, or all rights if they are empty.
+func (l *locking) contender(rules string) *contender {
+	c := &contender{result: make(chan *lock.Lock, 1)}
+	opts := client.Options{Dialer: func(ctx context.Context, _, addr string) (net.Conn, error) {
+		conn, err := l.client.Dial(ctx, addr)
+		return contenderConn{conn, c}, err
+	}}
+	for _, m := range l.machines {
+		opts.Addrs = append(opts.Addrs, m.ip.String())
+	}
+	if rules != "" {
+		l.leader().do("ACL SETUSER app on nopass " + rules)
+		opts.Username = "app"
+		opts.Password = "any"
+	}
+	var err error
+	c.db, err = client.New(opts)
+	l.must(err)
+	l.stops = append(l.stops, c.die)
+	return c
+}
+
+func (c *contender) die() { _ = c.db.Close() }
+
+// acquire returns nil if the contender has canceled or died.
+func (l *locking) acquire(ctx context.Context, c *contender, ttl time.Duration) *lock.Lock {
+	held, err := l.options.Acquire(ctx, c.db, "k", ttl)
+	if err != nil {
+		if ctx.Err() == nil && !errors.Is(err, client.ErrClosed) {
+			l.t.Error(err)
+		}
+		return nil
+	}
+	before := l.last.Swap(held)
+	if before == nil {
+		return held
+	}
+	if before.Context().Err() == nil || held.Token() <= before.Token() {
+		l.t.Errorf("token %d follows %d, whose context says %v", held.Token(), before.Token(), before.Context().Err())
+	}
+	return held
+}
+
+func (l *locking) take() *lock.Lock { return l.acquire(l.ctx, l.contender(""), lockTTL) }
+
+// lineUp starts waiters one after the other.
+func (l *locking) lineUp(n int, ttl time.Duration) (waiters []*contender) {
+	for range n {
+		c := l.contender("")
+		ctx, cancel := context.WithCancel(l.ctx)
+		c.cancel = cancel
+		go func() { c.result <- l.acquire(ctx, c, ttl) }()
+		time.Sleep(50 * time.Millisecond)
+		waiters = append(waiters, c)
+	}
+	return waiters
+}
+
+func (l *locking) awaitLock(c *contender, within time.Duration) (held *lock.Lock) {
+	l.t.Helper()
+	select {
+	case held = <-c.result:
+	case <-time.After(within):
+	}
+	if held == nil {
+		l.t.Fatalf("the next waiter has no lock after %v", within)
+	}
+	return held
+}
+
+// serve expects the waiters to get the lock in their order.
+func (l *locking) serve(within time.Duration, waiters ...*contender) {
+	l.t.Helper()
+	for _, c := range waiters {
+		l.must(l.awaitLock(c, within).Release())
+	}
+}
+
+// contend lets each contender take the lock again and again, and returns how often each had it.
+func (l *locking) contend(length time.Duration, all ...*contender) []int {
+	ctx, cancel := context.WithTimeout(l.ctx, length)
+	defer cancel()
+	counts := make([]int, len(all))
+	var running sync.WaitGroup
+	for i, c := range all {
+		running.Go(func() {
+			for held := l.acquire(ctx, c, lockTTL); held != nil; held = l.acquire(ctx, c, lockTTL) {
+				counts[i]++
+				time.Sleep(50 * time.Millisecond)
+				if err := held.Release(); err != nil {
+					l.t.Error(err)
+				}
+				time.Sleep(10 * time.Millisecond)
+			}
+		})
+	}
+	running.Wait()
+	return counts
+}
+
+func (l *locking) wantKeys(want string) {
+	l.t.Helper()
+	keys, err := l.sdk().Do(l.ctx, "KEYS", "k*")
+	if got := fmt.Sprintf("%s", keys); err != nil || got != want {
+		l.t.Errorf("the keys are %s, want %s: %v", got, want, err)
+	}
+}
+
+func TestLockGoesToItsWaitersInOrderAndWakesNoOther(t *testing.T) {
+	withLocking(t, func(l *locking) {
+		held := l.take()
+		waiters := l.lineUp(8, lockTTL)
+		l.must(held.Release())
+		l.serve(promptly, waiters...)
+		if n := waiters[7].scripts.Load(); n != 2 {
+			t.Errorf("the last waiter has sent %d scripts, want one to join and one to release", n)
+		}
+		l.wantKeys("[k:token]")
+	})
+}
+
+func TestLockIsNotTakenPastItsWaiters(t *testing.T) {
+	withLocking(t, func(l *locking) {
+		held := l.take()
+		waiters := l.lineUp(2, lockTTL)
+		time.Sleep(2 * lockTTL) // the next release leaves a gap
+		l.must(held.Release())
+		if _, err := lock.TryAcquire(l.ctx, waiters[1].db, "k", lockTTL); !errors.Is(err, lock.ErrTaken) {
+			t.Errorf("TryAcquire: %v", err)
+		}
+		l.serve(promptly, waiters...)
+	})
+}
+
+func TestLockIsNotDelayedByWaitersThatCancel(t *testing.T) {
+	withLocking(t, func(l *locking) {
+		l.set("k", "holder") // who hands nothing over
+		waiters := l.lineUp(4, lockTTL)
+		waiters[0].cancel()
+		<-waiters[0].result
+		l.leader().do("DEL k")
+		held := l.awaitLock(waiters[1], promptly)
+
+		waiters[2].deafUntil.Store(time.Now().Add(time.Second).UnixNano())
+		l.must(held.Release())
+		waiters[2].cancel() // it has been handed the lock, and does not know
+		l.serve(promptly, waiters[3])
+	})
+}
+
+func TestLockIsDelayedByDeadWaitersForOneTTL(t *testing.T) {
+	for _, ttl := range []time.Duration{shortestTTL, lockTTL} {
+		t.Run(ttl.String(), func(t *testing.T) {
+			withLocking(t, func(l *locking) {
+				held := l.take()
+				dead := l.lineUp(6, ttl)
+				alive := l.lineUp(1, lockTTL)
+				for _, c := range dead {
+					c.die()
+				}
+				l.must(held.Release())
+				l.serve(ttl, alive...)
+			})
+		})
+	}
+}
+
+func TestLockThatWasHandedOverEndsBeforeTheClusterEndsIt(t *testing.T) {
+	withLocking(t, func(l *locking) {
+		held := l.take()
+		waiters := l.lineUp(2, lockTTL)
+		time.Sleep(500 * time.Millisecond)
+		waiters[0].deafUntil.Store(time.Now().Add(time.Second).UnixNano())
+		l.must(held.Release())
+		handed := l.awaitLock(waiters[0], time.Second+promptly)
+		left, err := waiters[1].db.TTL(l.ctx, "k")
+		l.must(err)
+		waiters[0].deafUntil.Store(time.Now().Add(time.Minute).UnixNano())
+		time.Sleep(left)
+		if handed.Context().Err() == nil {
+			t.Error("the holder goes on, although it knows of no renewal")
+		}
+	})
+}
+
+func TestLockIsNotUsedByAWaiterThatHearsOfItTooLate(t *testing.T) {
+	withLocking(t, func(l *locking) {
+		held := l.take()
+		waiters := l.lineUp(2, time.Second)
+		waiters[0].deafUntil.Store(time.Now().Add(2 * time.Second).UnixNano())
+		l.must(held.Release())
+		held = l.awaitLock(waiters[1], 2*time.Second)
+		time.Sleep(lockTTL)
+		l.must(held.Release())
+		l.serve(promptly, waiters[0])
+	})
+}
+
+func TestLockKeepsItsLineInAFailover(t *testing.T) {
+	withLocking(t, func(l *locking) {
+		held := l.take()
+		waiters := l.lineUp(6, shortestTTL)
+		l.kill(l.leader())
+		l.must(held.Release())
+		l.serve(time.Second, waiters...)
+	})
+}
+
+func TestLockKeepsItsLineInAnOutageThatEndsAllPlaces(t *testing.T) {
+	withLocking(t, func(l *locking) {
+		l.set("k", "holder")
+		waiters := l.lineUp(6, shortestTTL)
+		l.kill(l.machines...)
+		time.Sleep(3 * shortestTTL)
+		l.start(l.machines...)
+		l.awaitWhole()
+		time.Sleep(3 * shortestTTL)
+		l.leader().do("DEL k")
+		l.serve(promptly, waiters...)
+	})
+}
+
+func TestLockIsReleasedOnFullDisks(t *testing.T) {
+	withLocking(t, func(l *locking) {
+		held := l.acquire(l.ctx, l.contender(""), time.Hour)
+		waiters := l.lineUp(3, time.Hour)
+		l.fillDisks(l.machines...)
+		waiters[0].cancel()
+		<-waiters[0].result
+		began := time.Now()
+		l.must(held.Release())
+		if reply := l.leader().do("EXISTS k"); reply != ":0" || time.Since(began) > time.Second {
+			t.Errorf("EXISTS says %s after %v", reply, time.Since(began))
+		}
+		for _, m := range l.machines {
+			m.disk.SetLimit(1 << 40)
+		}
+		l.serve(time.Minute, waiters[1:]...)
+	})
+}
+
+func TestLockIsReleasedAndAwaitedAtFullMemory(t *testing.T) {
+	withLocking(t, func(l *locking) {
+		held := l.take()
+		early := l.lineUp(3, lockTTL)
+		l.leader().node().Group().SetMaxMemory(1)
+		late := l.lineUp(1, lockTTL)
+		time.Sleep(2 * lockTTL)
+		l.must(held.Release())
+		l.serve(promptly, early[:2]...)
+		l.leader().node().Group().SetMaxMemory(1 << 40)
+		l.serve(promptly, early[2], late[0])
+	})
+}
+
+// oldRules are ACLs that were written for a lock with two keys.
+var oldRules = map[string]string{
+	"two keys":       "~k ~k:token +@all",
+	"no sorted sets": "~k* +@all -@sortedset",
+	"no hashes":      "~k* +@all -@hash",
+	"categories":     "~k* +@read +@write +@scripting +@connection",
+	"few commands":   "~k ~k:token +changes +get +set +incr +delex +eval +evalsha +@connection",
+}
+
+func TestLockTokensRiseHoweverTheKeysAreLost(t *testing.T) {
+	withLocking(t, func(l *locking) {
+		for _, c := range []*contender{l.contender(""), l.contender(oldRules["two keys"])} {
+			for _, loss := range []string{"PING", "DEL k:token", "SET k:token 1", "FLUSHALL"} {
+				l.leader().do(loss)
+				held := l.acquire(l.ctx, c, lockTTL)
+				waiters := l.lineUp(1, lockTTL)
+				if loss != "FLUSHALL" {
+					l.leader().do(loss)
+				}
+				l.must(held.Release())
+				l.serve(promptly, waiters...)
+			}
+		}
+	})
+}
+
+func TestLockTokensAreExactUpToTheirLimit(t *testing.T) {
+	withLocking(t, func(l *locking) {
+		const limit int64 = 1<<53 - 1
+		l.set("k:token", fmt.Sprint(limit-2))
+		held := l.take()
+		waiters := l.lineUp(1, lockTTL)
+		l.must(held.Release())
+		l.serve(promptly, waiters...)
+		l.mustHave("k:token", fmt.Sprint(limit))
+		_, err := lock.Acquire(l.ctx, l.sdk(), "k", lockTTL)
+		if token := l.last.Load().Token(); token != limit || !strings.Contains(fmt.Sprint(err), "2^53") {
+			t.Errorf("after the token %d: %v", token, err)
+		}
+	})
+}
+
+func TestLockCanLeaveNoKeys(t *testing.T) {
+	withLocking(t, func(l *locking) {
+		l.options.LeaveNoKeys = true
+		for waiting := range 3 {
+			held := l.take()
+			waiters := l.lineUp(waiting, lockTTL)
+			l.must(held.Release())
+			l.serve(promptly, waiters...)
+			l.wantKeys("[]")
+		}
+		for _, c := range l.lineUp(3, lockTTL) {
+			c.die()
+		}
+		time.Sleep(lockTTL)
+		l.wantKeys("[]")
+
+		l.set("k:token", "1000000") // another program counts on from it
+		l.must(l.take().Release())
+		l.mustHave("k:token", "1000001")
+	})
+}
+
+func TestLockStarvesNoUserWithAnOldACL(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes thousands of locks")
+	}
+	for name, rules := range oldRules {
+		t.Run(name, func(t *testing.T) {
+			withLocking(t, func(l *locking) {
+				l.moveApart(2 * time.Millisecond)
+				held := l.take()
+				time.AfterFunc(promptly, func() { _ = held.Release() }) // by then there is a line
+				all := []*contender{l.contender(rules), l.contender(rules), l.contender(""), l.contender(""), l.contender("")}
+				counts := l.contend(30*time.Second, all...)
+				t.Log(counts)
+				if counts[0]+counts[1] == 0 || slices.Min(counts[2:]) < 2 {
+					t.Errorf("the contenders had the lock %v times", counts)
+				}
+				if n := strings.Count(l.leader().do("CLIENT LIST"), "cmd=changes"); n > 2*len(all) {
+					t.Errorf("%d connections of watches are left", n)
+				}
+			})
+		})
+	}
+}
+
+func TestLockWorksAtLowFeatureLevels(t *testing.T) {
+	for level := range 3 {
+		t.Run(fmt.Sprint(level), func(t *testing.T) {
+			withLocking(t, func(l *locking) {
+				held := l.take()
+				waiters := l.lineUp(1, lockTTL)
+				l.leader().do("DEL k:token")
+				l.must(held.Release())
+				l.serve(time.Second, waiters...)
+			}, func(cfg *Config) { cfg.MaxLevel = level })
+		})
+	}
+}
