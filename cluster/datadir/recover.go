@@ -90,7 +90,7 @@ func (c Computer) Inspect(dir string) (*Recovery, error) {
 // not serve, and Recover can be repeated.
 //
 // The new cluster begins with a snapshot of this data. Its log begins at a much higher index (see
-// the constant skipped), so no new write gets the revision of a lost one.
+// firstIndex), so no new write gets the revision of a lost one.
 func Recover(dir string) (*Recovery, error) { return Computer{}.Recover(dir) }
 
 // RecoverOn is Recover on any file system.

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"runtime"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
@@ -17,7 +17,6 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
 	"github.com/raftcask/raftcask/fsm"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
@@ -222,12 +221,6 @@ func copyStore(ctx context.Context, fs vfs.FS, from, to string) error {
 	return errors.Join(err, s.Close())
 }
 
-// skipped is how many log indexes a new cluster leaves unused, at least. Clients get the index of
-// an entry as a revision (GETREV). If the new cluster used an index again, SET with IFREV could
-// overwrite a value that its client has never read. The old cluster cannot have lost so many
-// entries. A random number is added, because one backup may be restored twice.
-const skipped = keyspace.SkippedIndexes
-
 // beginWithSnapshot creates a snapshot of the applied data, with this node as the only member, and
 // sets raft's term.
 func (o *offline) beginWithSnapshot() error {
@@ -251,7 +244,7 @@ func (o *offline) beginWithSnapshot() error {
 		return err
 	}
 	o.store.ForgetBefore(index + 1) // the old cluster's log is no longer needed
-	index += skipped + rand.Uint64N(skipped)
+	index = firstIndex(index, o.store.LoggedTime(), time.Now())
 	if err := o.store.SkipTo(index); err != nil {
 		return err
 	}

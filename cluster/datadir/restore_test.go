@@ -64,8 +64,8 @@ func TestSecondRestoreGivesNoRevisionAgain(t *testing.T) {
 		}
 		revisions = append(revisions, r.Applied+1)
 	}
-	if revisions[0] == revisions[1] {
-		t.Errorf("the first write of both clusters gets revision %d", revisions[0])
+	if revisions[0] >= revisions[1] {
+		t.Errorf("the first writes of the two clusters get the revisions %d", revisions)
 	}
 }
 

@@ -7,6 +7,6 @@ const EtcdPrefix = Prefix + "E"
 // that changes them writes it. Nobody may modify this slice.
 var EtcdState = []byte(EtcdPrefix + "#")
 
-// SkippedIndexes is how many log indexes a restored or recovered cluster leaves unused, at least. No
+// SkippedIndexes is the lowest log index at which a restored or recovered cluster can begin. No
 // other cluster reaches so high an index.
 const SkippedIndexes = 1 << 40
