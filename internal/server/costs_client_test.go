@@ -15,6 +15,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/raftcask/raftcask/client/lock"
 	"github.com/raftcask/raftcask/internal/rig"
 )
 
@@ -59,6 +60,7 @@ var (
 //	{200}     is a value of 200 bytes
 //	<3|a@ >   is "a0 a1 a2 "
 //	_;        writes a page of other data
+//	lock k    takes and releases the lock k with the SDK, which finds the leader
 //	?step     may get nil
 //	&step     waits in the background, and "&" alone waits for its end
 func (c *costClient) send(step string, n int) {
@@ -72,6 +74,8 @@ func (c *costClient) send(step string, n int) {
 	case strings.HasPrefix(text, "etcd "):
 		words := append(strings.Fields(text), "")
 		err = c.callEtcd(words[1], []byte(words[2]), []byte(words[3]))
+	case strings.HasPrefix(text, "lock "):
+		err = c.lockAndRelease(strings.TrimPrefix(text, "lock "))
 	case strings.Contains(text, " /v1/"):
 		words := append(strings.Fields(text), "")
 		err = c.callConsul(words[0], words[1], words[2])
@@ -133,6 +137,14 @@ func (c *costClient) pipeline(text string, mayGetNil bool) error {
 		}
 	}
 	return nil
+}
+
+func (c *costClient) lockAndRelease(name string) error {
+	held, err := lock.Acquire(c.ctx, c.programs[c.id], name, time.Minute)
+	if err != nil {
+		return err
+	}
+	return held.Release()
 }
 
 func (c *costClient) callEtcd(verb string, key, value []byte) (err error) {

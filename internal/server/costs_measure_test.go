@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
@@ -57,6 +58,7 @@ type costCluster struct {
 	row         costRow
 	disks       []*simdisk.Paged
 	grpc        map[*rackMachine]*grpc.ClientConn
+	programs    []*client.Client // one for each client of a crowd, if the row uses the SDK
 	evaluations atomic.Int64
 	serial      atomic.Int64
 }
@@ -69,6 +71,9 @@ func measureCosts(t *testing.T, row costRow) map[costCondition]costCounts {
 		c.holding = h
 		for _, m := range h.machines {
 			c.grpc[m] = h.etcd(m)
+		}
+		for crowd, _ := c.size(true); row.sdk && len(c.programs) < crowd; {
+			c.programs = append(c.programs, h.sdk())
 		}
 		c.fill()
 		h.moveApart(costTrip)
