@@ -80,7 +80,7 @@ var outcomes = [...]string{
 }
 
 func outcomeOf(r *command.Reply) int {
-	if !r.IsErr() {
+	if !r.IsErr() || isGone(r) {
 		return 0
 	}
 	switch r.Outcome() {
@@ -182,6 +182,9 @@ func (s *statistics) errorReplies() (n uint64) {
 }
 
 func (s *statistics) failed(r *command.Reply) {
+	if isGone(r) {
+		return
+	}
 	code, _, _ := strings.Cut(r.Text(), " ")
 	code = plainCode.Replace(code[:min(len(code), maxErrorCodeBytes)])
 	s.mu.Lock()

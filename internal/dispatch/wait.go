@@ -17,6 +17,9 @@ var (
 	errNoFeed   = command.Err("ERR this server has no log of changes")
 )
 
+// isGone reports whether an error reply is errGone. It is no failure: each idle worker stops that way.
+func isGone(r *command.Reply) bool { return r.Text() == errGone.Text() }
+
 // Feed returns the feed of the node's log, or nil if the backend is from Adapt.
 func (d *Dispatcher) Feed() *feed.Feed {
 	f, _ := d.backend.Feed()

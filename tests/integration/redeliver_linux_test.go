@@ -85,6 +85,25 @@ func TestJobsReturnOverEachKindOfSocket(t *testing.T) {
 	}
 }
 
+// The socket stays open and acknowledges the reply, as that of a proxy or of redis-rb 4 does.
+func TestJobReturnsIfItsClientHasLeftBeforeTheReply(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"tcp", "tls", "unix"} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			n, dial := startWithSocket(t, kind)
+			other, leaving := dial(), dial()
+			other.send("RPUSH", "queue:a", "job").read()
+			n.Pause()
+			leaving.send("LPOP", "queue:a")
+			_ = leaving.conn.(interface{ CloseWrite() error }).CloseWrite()
+			n.Resume()
+			wantReply(t, leaving.read(), "$3")
+			wantReply(t, other.send("BLPOP", "queue:a", "60").read(), "job")
+		})
+	}
+}
+
 func startWithSocket(t *testing.T, kind string) (n *harness.Node, dial func() socketWorker) {
 	n = harness.NewCluster(t, 1, "--redeliver", "queue:*").Nodes[0]
 	network, addr, roots := "tcp", n.Resp, x509.NewCertPool()

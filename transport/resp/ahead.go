@@ -5,6 +5,7 @@ package resp
 
 import (
 	"errors"
+	"io"
 	"os"
 	"time"
 
@@ -51,10 +52,19 @@ func (s *socket) readMore() error {
 // Read returns first what readMore has read. After that it returns all input that has arrived,
 // because the commands of one Read share a commit.
 func (s *socket) Read(p []byte) (int, error) {
-	a := &s.ahead
-	if a.bytes == 0 {
+	if s.ahead.bytes == 0 {
 		return rawtcp.ReadArrived(s.Conn, p)
 	}
+	n := 0
+	for n < len(p) && s.ahead.bytes > 0 {
+		n += s.takeChunk(p[n:])
+	}
+	return n, nil
+}
+
+// takeChunk moves as much of the first chunk to p as fits.
+func (s *socket) takeChunk(p []byte) int {
+	a := &s.ahead
 	n := copy(p, a.chunks[0])
 	freed := n
 	a.chunks[0] = a.chunks[0][n:]
@@ -68,7 +78,27 @@ func (s *socket) Read(p []byte) (int, error) {
 		}
 	}
 	s.client.Memory.Take(-int64(freed))
-	return n, nil
+	return n
+}
+
+// inputEnd reads what has arrived, up to maxAheadBytes, and returns the error that follows it. It
+// returns nil if the client may send more. It must read, because the end of a TLS session is data.
+func (s *socket) inputEnd() (err error) {
+	s.resume(nil) // a deadline that has passed would hide the input
+	s.armed = true
+	for err == nil && s.ahead.bytes < maxAheadBytes {
+		err = rawtcp.WithoutWaiting(s.Conn, s.readMore)
+	}
+	switch {
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return nil
+	case errors.Is(err, errors.ErrUnsupported):
+		if q, _ := rawtcp.SendQueueOf(s.Conn); q.Ended {
+			return io.EOF
+		}
+		return nil
+	}
+	return err
 }
 
 // roomPause is the pause before readAhead looks again whether the clients' memory has room.

@@ -25,6 +25,7 @@ func (c *session) await(r dispatch.Request) {
 	c.weigh(argBytes(r.Args()))
 	mode := c.mode
 	mode.Stale = mode.Stale && !c.tx.watches()
+	c.watchWorker()
 	reply := c.client.Await(r, mode)
 	c.quit = c.quit || c.client.Broken()
 	if c.client.Interrupted() {

@@ -3,13 +3,63 @@ package resp
 // This file tells package redeliver what has become of a connection's replies.
 
 import (
+	"crypto/tls"
 	"errors"
 	"io"
+	"net"
+	"time"
 
 	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
 	"github.com/raftcask/raftcask/internal/sys/native"
 	"github.com/raftcask/raftcask/internal/sys/rawtcp"
 )
+
+// halfCloseTime: a client that closes its side later than this after its last command has timed out.
+const halfCloseTime = 250 * time.Millisecond
+
+// workerKeepAlive gives a silent machine as long as keepAlive does. But it finds the connections that
+// a machine has forgotten before a job returns, so that the job need not try them one by one.
+var workerKeepAlive = net.KeepAliveConfig{Enable: true, Idle: 4 * time.Second, Interval: 4 * time.Second, Count: 29}
+
+// watchWorker is called before each command that may wait.
+func (c *session) watchWorker() {
+	if c.deliveries != nil && !c.hasWorkerKeepAlive {
+		c.hasWorkerKeepAlive = true
+		rawtcp.SetKeepAlive(c.conn.Conn, workerKeepAlive)
+	}
+}
+
+// checkWorker is called before replies are rendered. If one has a job, checkWorker finds out whether
+// the client is still there.
+func (c *session) checkWorker() {
+	if !c.deliveries.HasUnrendered() {
+		return
+	}
+	c.inlet.Taken()
+	c.noteInputEnd(c.conn.inputEnd())
+	if c.deliveries.NeedsProbe() {
+		c.out.AfterFirstByte = c.awaitProbe
+	}
+}
+
+func (c *session) awaitProbe() {
+	c.inlet.Taken()
+	c.deliveries.AwaitProbe(c.srv.ctx, c.out.Rendered())
+	c.noteInputEnd(c.conn.inputEnd())
+}
+
+// noteInputEnd takes the error with which the client's input has ended, or nil.
+func (c *session) noteInputEnd(err error) {
+	if err == nil {
+		return
+	}
+	prompt := errors.Is(err, io.EOF) && time.Since(time.UnixMilli(c.lastActive.Load())) < halfCloseTime
+	if prompt && c.saidQuit { // the client waits for the node to close
+		return
+	}
+	_, secure := c.conn.Conn.(*tls.Conn) // after the end of TLS, nobody may read a socket that is open
+	c.deliveries.InputEnded(prompt && !secure)
+}
 
 // progress may be called by any goroutine. The kernel's count includes the overhead of TLS, and
 // what was written since the first line. Both only make Acked lower.

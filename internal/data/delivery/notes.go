@@ -76,3 +76,12 @@ func (r Resets) Take(elements [][]byte) (counts []byte, left Resets) {
 	}
 	return counts, left
 }
+
+// CountsAny reports whether one of the elements has a count.
+func (r Resets) CountsAny(elements [][]byte) bool {
+	if len(r) == 0 {
+		return false
+	}
+	_, left := r.Take(elements)
+	return len(left) < len(r)
+}

@@ -12,15 +12,16 @@ import (
 )
 
 // Conn has the deliveries of one connection. Only that connection's goroutine calls its exported
-// methods. Answered, Rendered, Flushed and Close do nothing on a nil Conn.
+// methods. Those that the front end calls for every client do nothing on a nil Conn.
 type Conn struct {
 	t        *Tracker
 	addr     net.Addr
 	progress func() Progress
 
 	unrendered []*job
-	jobs       []*job // the rendered ones, in order
-	answered   int    // so many of these were sent before the client's last input
+	jobs       []*job    // the rendered ones, in order
+	answered   int       // so many of these were sent before the client's last input
+	servedAt   time.Time // The last job was rendered then.
 
 	// slow says that the client has gone on reading after a stall. So it was only busy, and would get
 	// the same large job again and again. Tracker.mu guards it.
@@ -40,6 +41,7 @@ func (c *Conn) Run(calls []command.Call, run func([]command.Call) []command.Repl
 	for i := range calls {
 		if covered, others := c.t.match(&calls[i]); covered {
 			jobs[i] = c.begin(calls[i].DB, others)
+			jobs[i].resets = c.resetsOf(&calls[i])
 			delivery.Attach(&calls[i], &jobs[i].pop)
 			if first < 0 {
 				first = i
@@ -113,6 +115,8 @@ func (c *Conn) endPop(j *job, call *command.Call, reply command.Reply) {
 	if len(j.pop.Except) > 0 && !c.t.cfg.Patterns.Match(list) {
 		popped = nil
 	}
+	j.needsProbe = j.resets.CountsAny(popped)
+	j.resets = nil
 	c.t.mu.Lock()
 	defer c.t.mu.Unlock()
 	if len(popped) == 0 {
@@ -152,6 +156,7 @@ func (c *Conn) Rendered(position int64) {
 	for _, j := range c.unrendered {
 		j.state, j.end, j.observedAt, j.movedAt = rendered, position, now, now
 	}
+	c.servedAt = now
 	c.jobs = append(c.jobs, c.unrendered...)
 	c.unrendered = slices.Delete(c.unrendered, 0, len(c.unrendered))
 }
@@ -233,7 +238,8 @@ func (c *Conn) Close(ctx context.Context, end End) {
 	for c.underway() && time.Since(began) < c.closeTime() && ctx.Err() == nil {
 		wait.For(ctx, tick)
 		c.observe(c.jobs)
-		c.move(c.jobs, delivered, func(j *job) bool { return j.arrived() && !j.broken() })
+		c.move(c.jobs, delivered, (*job).received)
+		c.move(c.jobs, reset, func(j *job) bool { return j.halfClosed && j.arrived() && !j.broken() })
 	}
 	if c.t.Draining() && c.addr.Network() == "unix" { // what is written stays readable after the close
 		c.move(c.jobs, delivered, func(j *job) bool { return j.last.Written >= j.end && !j.broken() })

@@ -51,6 +51,10 @@ type job struct {
 	pop  delivery.Pop
 	conn *Conn
 
+	// The connection's goroutine owns these two fields.
+	resets     delivery.Resets // It has the counts of the pop's lists, until the pop has run.
+	needsProbe bool            // The job has met a reset, and this connection may be dead too.
+
 	state      state
 	list       string
 	celery     bool
@@ -66,10 +70,14 @@ type job struct {
 	arrivedAt  time.Time     // zero until then
 	held       time.Duration // since then, while the cluster has worked
 	followed   bool          // the client has gone on
+	halfClosed bool          // The client's input ended before the reply; see Conn.InputEnded.
 }
 
 func (j *job) arrived() bool { return !j.arrivedAt.IsZero() }
 func (j *job) broken() bool  { return j.last.Reset || j.last.Closed }
+
+// received reports whether the reply has reached a client that was waiting for it.
+func (j *job) received() bool { return j.arrived() && !j.broken() && !j.halfClosed }
 
 // observe takes in the progress of a rendered reply.
 func (j *job) observe(p Progress, now time.Time) {
@@ -87,7 +95,7 @@ func (j *job) observe(p Progress, now time.Time) {
 	}
 	p.Reset = p.Reset || j.last.Reset // a socket may report it only once
 	j.last, j.observedAt = p, now
-	if j.arrived() && j.followed && !j.broken() {
+	if j.received() && j.followed {
 		j.state = delivered
 	}
 }
@@ -99,7 +107,8 @@ func (j *job) confirmable() bool {
 	if mayBeDropped && j.conn.t.Paused() == 0 {
 		needed = longStartTime
 	}
-	return j.state == delivered || j.state == reset || j.state == rendered && j.held >= needed && !j.broken()
+	begun := j.state == rendered && j.held >= needed && j.received()
+	return j.state == delivered || j.state == reset || begun
 }
 
 // alive reports whether the job must not return yet.
@@ -123,6 +132,9 @@ func (j *job) endConfirmation(applied bool) {
 // A reset can overtake the acknowledgement. A client that has closed its side before the reply came
 // answers it with a reset too, but has certainly not read it.
 func (j *job) resetAfterReply(end End) bool {
+	if j.needsProbe || j.halfClosed {
+		return false
+	}
 	if j.state != rendered || j.last.Written < j.end || j.end-j.last.Acked > maxOvertakenBytes {
 		return false
 	}

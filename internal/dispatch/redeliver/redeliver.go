@@ -18,7 +18,7 @@
 //   - The client closes the connection, and has read everything.
 //
 // The last two need more care with Celery (celery.go) and RQ (rq.go), and after a refused write
-// (Conn.Answered).
+// (Conn.Answered). None holds for a client that was gone before the reply (absent.go).
 //
 // A confirmation travels with the connection's next pop. Otherwise it goes into the node's next
 // report, which overtakes other writes as the renewal of a lease does.

@@ -37,6 +37,19 @@ func ReadArrived(c net.Conn, p []byte) (int, error) {
 	return n, err
 }
 
+// WithoutWaiting calls read, whose one read of c fails with os.ErrDeadlineExceeded if nothing has
+// arrived. If c cannot be read in that way, WithoutWaiting returns errors.ErrUnsupported.
+func WithoutWaiting(c net.Conn, read func() error) error {
+	socket := nonblockerOf(c)
+	if socket == nil {
+		return errors.ErrUnsupported
+	}
+	socket.SetNonblocking(false) // it forgets that an earlier read has emptied it
+	socket.SetNonblocking(true)
+	defer socket.SetNonblocking(false)
+	return read()
+}
+
 // nonblocker is a connection whose reads can fail instead of waiting for input. They fail with
 // os.ErrDeadlineExceeded, which TLS survives even in the middle of a record. A real deadline would
 // not do: once it has passed, a read does not return what has arrived either.

@@ -10,6 +10,7 @@ type SendQueue struct {
 	Bytes  int  // not acknowledged; on a Unix socket, the memory of what is not read
 	Silent bool // the other machine owes an acknowledgement; otherwise its program does not read
 	Reset  bool // the other end has broken the connection
+	Ended  bool // The other end has closed its side. Only a Unix socket tells.
 }
 
 // SendQueueOf returns false if c is closed. Where the system does not tell, the queue is empty.

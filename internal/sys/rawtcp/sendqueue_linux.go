@@ -8,9 +8,10 @@ func sendQueue(fd int, local bool) (q SendQueue) {
 		q.Bytes = int(n)
 	}
 	if local {
-		events := []unix.PollFd{{Fd: int32(fd)}}
+		events := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}
 		_, _ = unix.Poll(events, 0) // it is interrupted only if there is no event
 		q.Reset = events[0].Revents&unix.POLLERR != 0
+		q.Ended = events[0].Revents&unix.POLLRDHUP != 0
 	} else if info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
 		q.Silent = info.Unacked > 0 || info.Probes > 0
 		q.Reset = info.State == unix.BPF_TCP_CLOSE

@@ -39,6 +39,9 @@ type Writer struct {
 	// Spared is up to how many queued bytes the timeout does not apply, unless memory is scarce or
 	// Finish was called.
 	Spared int
+	// AfterFirstByte, if set, makes the next flush send one byte ahead of the rest. The flush calls it
+	// in between, and clears it. It must render nothing.
+	AfterFirstByte func()
 
 	conn     net.Conn
 	raw      syscall.RawConn       // nil if the connection is not a socket; then everything is queued
@@ -98,6 +101,9 @@ func (w *Writer) Flush() error {
 	if w.ready == 0 {
 		return w.failure()
 	}
+	if w.AfterFirstByte != nil {
+		w.flushFirstByte()
+	}
 	w.sent.Add(uint64(w.ready))
 	w.flushed += int64(w.ready)
 	if n := w.offer(); n < w.ready {
@@ -105,6 +111,19 @@ func (w *Writer) Flush() error {
 	}
 	w.reuse()
 	return nil
+}
+
+// flushFirstByte flushes one byte of the parts, and calls AfterFirstByte.
+func (w *Writer) flushFirstByte() {
+	after := w.AfterFirstByte
+	w.AfterFirstByte = nil
+	parts, ready := w.parts, w.ready
+	w.buf, w.sealed = nil, 0 // the parts keep the buffer
+	w.parts, w.ready = [][]byte{parts[0][:1]}, 1
+	_ = w.Flush() // the flush of the rest returns the error
+	after()
+	parts[0] = parts[0][1:]
+	w.parts, w.ready = parts, ready-1
 }
 
 // offer writes as much as the socket accepts without waiting, and returns how much that was.

@@ -1,0 +1,103 @@
+package redeliver
+
+// This file deals with clients that were gone before their job was sent.
+//
+// A client that has timed out need not answer the reply with a reset. A proxy acknowledges the reply
+// in its place, and so does a socket on which only the TLS session has ended. But the node has seen
+// the end of the input first (InputEnded).
+//
+// A machine that has forgotten a connection answers the reply with a reset. So does Jedis, after it
+// has read the job, and the kernel does not tell the two apart. Only the second kind may use up
+// delivery.MaxResets. So once a job has met a reset, the front end probes each further connection:
+// it sends one byte, and holds the rest of the reply back until a dead connection would have
+// answered (AwaitProbe). Jobs that have met no reset are not delayed.
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/delivery"
+	"github.com/raftcask/raftcask/internal/sys/wait"
+)
+
+const (
+	// minProbeTime lets a proxy, which acknowledges at once, hear from the client behind it.
+	minProbeTime = 50 * time.Millisecond
+	// maxProbeTime covers a delayed acknowledgement from another continent.
+	maxProbeTime = time.Second
+	// probeTick is the time between two looks at a probe.
+	probeTick = 10 * time.Millisecond
+	// busyTime: a connection that got a job this recently needs no probe. That spares a busy worker's
+	// pops the look at the resets.
+	busyTime = 250 * time.Millisecond
+)
+
+// HasUnrendered reports whether a pop has taken a job since the last call of Rendered.
+func (c *Conn) HasUnrendered() bool { return c != nil && len(c.unrendered) > 0 }
+
+// InputEnded notes that the client has closed its side. The jobs that it did not have by then return.
+//
+// mayRead says that the client may have closed only its own half, as netcat does. It would get the
+// same job for ever. So if the connection takes the reply, that counts like a reset after it.
+func (c *Conn) InputEnded(mayRead bool) {
+	if c == nil || len(c.jobs)+len(c.unrendered) == 0 {
+		return
+	}
+	c.observe(c.jobs)
+	c.t.mu.Lock()
+	defer c.t.mu.Unlock()
+	for _, j := range slices.Concat(c.jobs, c.unrendered) {
+		switch {
+		case j.state >= delivered, j.arrived(), j.halfClosed:
+		case mayRead:
+			j.halfClosed = true
+		default:
+			j.state = over
+		}
+	}
+	c.unrendered = slices.DeleteFunc(c.unrendered, func(j *job) bool { return j.state == over })
+}
+
+// resetsOf returns this node's counts of resets for the lists of a pop that has not run yet.
+func (c *Conn) resetsOf(pop *command.Call) delivery.Resets {
+	if time.Since(c.servedAt) < busyTime {
+		return nil
+	}
+	var all delivery.Resets
+	read := func(tx command.Tx, _ [][]byte) command.Reply {
+		for i := range pop.Spec.KeysOf(pop.Args) {
+			note, _, _, _ := tx.Get(delivery.ResetsKey(pop.DB, pop.Args[i])) // the pop reports an error
+			all = append(all, note...)
+		}
+		return command.OK()
+	}
+	spec := &command.Spec{Name: pop.Spec.Name, Class: command.Read, Run: read}
+	c.t.cfg.Peek(command.Call{Spec: spec, Args: pop.Args[:1]})
+	return all
+}
+
+// NeedsProbe reports whether the front end must send one byte ahead of the replies that it is about
+// to render, and call AwaitProbe before it sends the rest.
+func (c *Conn) NeedsProbe() bool {
+	return slices.ContainsFunc(c.unrendered, func(j *job) bool { return j.needsProbe })
+}
+
+// AwaitProbe waits until the connection has proved to be alive or dead, or for maxProbeTime. The
+// byte that was sent ahead ends at the given position.
+func (c *Conn) AwaitProbe(ctx context.Context, position int64) {
+	for waited := probeTick; waited <= maxProbeTime; waited += probeTick {
+		wait.For(ctx, probeTick)
+		p := c.progress()
+		if p.Reset || p.Closed || ctx.Err() != nil {
+			return
+		}
+		if waited >= minProbeTime && p.Acked >= position {
+			for _, j := range slices.Concat(c.jobs, c.unrendered) {
+				j.needsProbe = false
+			}
+			return
+		}
+	}
+}
