@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -23,7 +24,7 @@ type redelivery struct {
 	sweeper  *redeliver.Sweeper
 	detector *redeliver.Detector
 	cancel   context.CancelFunc // nil until they run
-	failures failureWatch       // owned by noteFailures
+	failures failureWatch       // owned by observe
 	running  sync.WaitGroup
 }
 
@@ -63,15 +64,21 @@ func (r *redelivery) measure() []vitals.Queue {
 	return vitals.MergeQueues(r.detector.Queues(), r.sweeper.Queues())
 }
 
-// noteFailures is an observer of the view.
-func (r *redelivery) noteFailures(now time.Time, status *cluster.ClusterStatus) {
+// observe is an observer of the view.
+func (r *redelivery) observe(now time.Time, status *cluster.ClusterStatus) {
 	if r.tracker == nil {
 		return
 	}
+	r.tracker.SetLeadersKeepPolls(!slices.ContainsFunc(status.Nodes, dropsPolls))
 	failed := r.failures.observe(now, status.Nodes)
 	if failed {
 		r.tracker.NoteFailure()
 	}
+}
+
+// dropsPolls reports whether a node answers, and is of a release that keeps no polled jobs.
+func dropsPolls(n cluster.Status) bool {
+	return n.Role != cluster.RoleUnreachable && (n.Vitals == nil || !n.Vitals.KeepsPolls)
 }
 
 // stop must be called before the node is closed.

@@ -47,6 +47,7 @@ func (c *session) clientReply(mode replyMode) command.Reply {
 // say sends a reply, unless the client wants none.
 func (c *session) say(r *command.Reply) {
 	c.client.Replied(r)
+	c.deliveries.Replied(r)
 	c.sayPart(r)
 	c.skip = max(c.skip-1, 0)
 }

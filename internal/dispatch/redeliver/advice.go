@@ -3,51 +3,51 @@ package redeliver
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/raftcask/raftcask/internal/data/joblib"
 	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
 
 // Advise says how to protect the unprotected ones among queues. The setting follows the advice,
-// keeps the present patterns, and is quoted for a shell. It is empty if there are too many patterns.
+// keeps the present patterns, and is quoted for a shell. It is empty if there are too many patterns,
+// or if no further pattern would help.
 func Advise(present string, queues []vitals.Queue) (advice, setting string) {
 	texts := []string{present}
 	for _, q := range queues {
 		if q.Unprotected != "" {
 			texts = append(texts, patternsFor(q.Unprotected, q.Key))
 		}
+		if q.Unprotected == joblib.RQ2 {
+			advice = joblib.RQ2Advice
+		}
+	}
+	before, _ := ParsePatterns(present) // a mistake comes up again below
+	needsPattern := func(q vitals.Queue) bool {
+		return q.Unprotected != "" && (q.Unprotected != joblib.RQ2 || !before.Match(q.Key))
+	}
+	if advice != "" && !slices.ContainsFunc(queues, needsPattern) {
+		return strings.TrimSpace(advice), ""
 	}
 	all, err := ParsePatterns(strings.Join(texts, ","))
 	if err != nil {
-		return fmt.Sprintf("Add the queues to --redeliver on all nodes. It takes only %d patterns, so cover similar names with one *.", MaxPatterns), ""
+		return advice + fmt.Sprintf("Add the queues to --redeliver on all nodes. It takes only %d patterns, so cover similar names with one *.", MaxPatterns), ""
 	}
-	return "Restart the nodes, one at a time, with ", "--redeliver '" + strings.ReplaceAll(all.String(), "'", `'\''`) + "'"
+	return advice + "Restart the nodes, one at a time, with ", "--redeliver '" + strings.ReplaceAll(all.String(), "'", `'\''`) + "'"
 }
 
 // patternsFor covers a queue and its siblings, but as few other lists as it can: one of those may be
 // a semaphore, whose tokens must not return.
 func patternsFor(library string, key []byte) string {
-	prefix := prefixThrough(key, sidekiqPrefix) // RQ's prefix ends with Sidekiq's
-	switch {
-	case library != celery && prefix != nil:
-		return literal(prefix) + "*"
-	case len(key) == 0: // only * matches the empty key
-		return "*"
-	case len(key) == maxNameBytes: // the key may be longer
-		return literal(key) + "*"
-	case library != celery:
-		return literal(key)
+	name, isPrefix := joblib.Family(library, key)
+	mayBeCut := len(key) == maxNameBytes
+	if isPrefix || mayBeCut || len(key) == 0 { // only * matches the empty key
+		return literal(name) + "*"
 	}
-	// Celery keeps each priority in a list whose key ends in two control characters and a digit.
-	if name, priority, _ := bytes.Cut(key, []byte("\x06\x16")); len(name) > 0 && len(priority) == 1 && unicode.IsDigit(rune(priority[0])) {
-		key = name
-	}
-	if bytes.HasSuffix(key, []byte("celery")) {
-		return literal(key) + "*"
-	}
-	return literal(key) + "," + literal(key) + "??[0-9]"
+	return literal(name)
 }
 
 // literal returns a pattern that matches a name. It has a ? for each byte that has a meaning in a

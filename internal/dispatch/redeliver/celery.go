@@ -6,23 +6,15 @@ package redeliver
 // longer, and a close confirms them only if nothing has failed at any node.
 
 import (
-	"bytes"
 	"context"
 	"slices"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // noticeTime is how long a node needs to learn of a failure at another one.
 const noticeTime = 3 * time.Second
-
-// ofCelery reports whether a worker of Celery has popped a job. It is a cheap test, because it sees
-// each job. Kombu writes the body first, and its workers send only BRPOP.
-func ofCelery(call *command.Call, element []byte) bool {
-	return call.Spec.Name == "brpop" && bytes.HasPrefix(element, []byte(`{"body":`)) && bytes.Contains(element, []byte(`"delivery_tag"`))
-}
 
 // NoteFailure says that a command of some client may have failed, at any node.
 func (t *Tracker) NoteFailure() {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/delivery"
+	"github.com/raftcask/raftcask/internal/data/joblib"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -22,6 +23,7 @@ type Conn struct {
 	jobs       []*job    // the rendered ones, in order
 	answered   int       // so many of these were sent before the client's last input
 	servedAt   time.Time // The last job was rendered then.
+	polls      bool      // The client has polled for scheduled jobs.
 
 	// slow says that the client has gone on reading after a stall. So it was only busy, and would get
 	// the same large job again and again. Tracker.mu guards it.
@@ -36,13 +38,12 @@ func (t *Tracker) NewConn(addr net.Addr, progress func() Progress) *Conn {
 // Run passes calls to run, and gives each covered pop a delivery. The cluster must have feature
 // level 7.
 func (c *Conn) Run(calls []command.Call, run func([]command.Call) []command.Reply) (replies []command.Reply) {
-	calls = slices.Clone(calls)
+	sent := slices.Clone(calls)
 	jobs, first := make([]*job, len(calls)), -1
 	for i := range calls {
 		if covered, others := c.t.match(&calls[i]); covered {
 			jobs[i] = c.begin(calls[i].DB, others)
-			jobs[i].resets = c.resetsOf(&calls[i])
-			delivery.Attach(&calls[i], &jobs[i].pop)
+			c.prepare(jobs[i], &sent[i])
 			if first < 0 {
 				first = i
 			}
@@ -57,14 +58,30 @@ func (c *Conn) Run(calls []command.Call, run func([]command.Call) []command.Repl
 		for i, j := range jobs {
 			switch {
 			case j == nil:
-			case i < len(replies):
-				c.endPop(j, &calls[i], replies[i])
-			default:
+			case i >= len(replies):
 				c.endPop(j, &calls[i], command.Nil())
+			case calls[i].Spec.Script:
+				replies[i] = c.endPoll(j, &calls[i], replies[i])
+			default:
+				c.endPop(j, &calls[i], replies[i])
 			}
 		}
 	}()
-	return run(calls)
+	return run(sent)
+}
+
+// prepare turns a pop or a poll into the call that the leader gets.
+func (c *Conn) prepare(j *job, call *command.Call) {
+	if call.Spec.Script {
+		c.polls = true
+		j.withListPop = !c.t.leadersKeepPolls.Load()
+	} else {
+		j.resets = c.resetsOf(call)
+	}
+	if j.withListPop {
+		*call = withListPop(*call)
+	}
+	delivery.Attach(call, &j.pop)
 }
 
 func (c *Conn) begin(db int, except [][]byte) *job {
@@ -123,15 +140,20 @@ func (c *Conn) endPop(j *job, call *command.Call, reply command.Reply) {
 		j.state = over
 		return
 	}
-	j.list, j.celery = string(list), ofCelery(call, popped[0])
+	j.list = string(list)
+	j.celery = joblib.IsKombuPop(call.Spec.Name, popped[0])
 	j.rqStatus = rqStatusOf(call.DB, list, popped[0])
 	c.unrendered = append(c.unrendered, j)
 }
 
 // Answered looks at the replies to any commands. Pops still work when the memory or the disks are
 // full, but RQ then fails to record its job as started, drops it, and exits in good order.
-func (c *Conn) Answered(replies []command.Reply) {
-	if c == nil || len(c.jobs) == 0 || !slices.ContainsFunc(replies, lacksRoom) {
+func (c *Conn) Answered(calls []command.Call, replies []command.Reply) {
+	if c == nil || len(c.jobs) == 0 {
+		return
+	}
+	c.notePushes(calls, replies)
+	if !slices.ContainsFunc(replies, lacksRoom) {
 		return
 	}
 	c.t.mu.Lock()
@@ -224,6 +246,7 @@ func (c *Conn) Close(ctx context.Context, end End) {
 	defer c.abandon(end)
 	began := time.Now()
 	c.observe(c.jobs)
+	c.move(c.jobs, over, (*job).polled)
 	switch end {
 	case Failed, Reset:
 		return

@@ -1,8 +1,7 @@
 package redeliver
 
 import (
-	"bytes"
-	"encoding/json"
+	"cmp"
 	"hash/maphash"
 	"log/slog"
 	"maps"
@@ -11,15 +10,13 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/joblib"
 	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
 
-// The libraries that take their jobs with a plain pop.
-const (
-	sidekiq = "Sidekiq"
-	celery  = "Celery"
-	rq      = "RQ"
-)
+// curedTime: a queue that is popped with protection, and that RQ 2 has not moved a job from for this
+// long, is no longer reported.
+const curedTime = time.Minute
 
 // Detector finds the queues of well-known libraries that no pattern protects. It looks at what the
 // node's clients pop, because a queue whose workers keep up has no key.
@@ -51,19 +48,21 @@ func (d *Detector) Observe(calls []command.Call, replies []command.Reply) {
 		return
 	}
 	for i := range min(len(calls), len(replies)) {
-		if !IsPop(&calls[i]) {
-			continue
-		}
-		list, element := firstPopped(&calls[i], &replies[i])
-		if len(element) == 0 {
-			continue
-		}
-		hash := maphash.Bytes(d.seed, list) + uint64(calls[i].DB)
-		if slot := &d.examined[hash%uint64(len(d.examined))]; slot.Load() != hash && mayBeJob(list, element) {
-			slot.Store(hash)
-			d.examine(calls[i].DB, list, element)
+		switch call := &calls[i]; {
+		case IsPop(call):
+			list, element := firstPopped(call, &replies[i])
+			if len(element) > 0 && joblib.MayBeJob(list, element) {
+				d.examinePop(call.DB, list, element)
+			}
+		case isRQMove(call) && replies[i].Kind() == command.KindBulk:
+			d.examineMove(call.DB, call.Args[1], call.Args[2])
 		}
 	}
+}
+
+func isRQMove(call *command.Call) bool {
+	name := call.Spec.Name
+	return (name == "lmove" || name == "blmove") && joblib.IsRQMove(call.Args[1], call.Args[2])
 }
 
 // firstPopped is Popped for the first element. It allocates nothing, however many there are.
@@ -85,23 +84,56 @@ func firstPopped(call *command.Call, reply *command.Reply) (list, element []byte
 	return nil, nil
 }
 
-func (d *Detector) examine(db int, list, element []byte) {
-	if d.patterns.Match(list) {
+// markExamined reports whether a list has not been examined since the last Refresh.
+func (d *Detector) markExamined(db int, list []byte) (first bool) {
+	hash := maphash.Bytes(d.seed, list) + uint64(db)
+	slot := &d.examined[hash%uint64(len(d.examined))]
+	if slot.Load() == hash {
+		return false
+	}
+	slot.Store(hash)
+	return true
+}
+
+func (d *Detector) examinePop(db int, list, element []byte) {
+	first := d.markExamined(db, list)
+	if !first {
 		return
 	}
 	name := nameOf(db, list)
+	if d.patterns.Match(list) {
+		d.forgetCured(name)
+		return
+	}
 	wanted := d.note(name, "")
 	if !wanted {
 		return
 	}
-	library := libraryOf(list, element)
-	if library == "" {
-		return
+	if library := joblib.LibraryOf(list, element); library != "" {
+		d.report(name, library)
 	}
+}
+
+func (d *Detector) examineMove(db int, from, to []byte) {
+	first := d.markExamined(db, to)
+	if first {
+		d.report(nameOf(db, from), joblib.RQ2)
+	}
+}
+
+func (d *Detector) forgetCured(name listName) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if time.Since(d.found[name].at) >= curedTime {
+		delete(d.found, name)
+	}
+}
+
+func (d *Detector) report(name listName, library string) {
 	if added := d.note(name, library); added {
 		advice, setting := Advise(d.patterns.String(), d.Queues())
 		d.log.Warn("a job queue is popped without protection, so a failover can lose its jobs (docs/queues.md#redelivery)",
-			"library", library, "queue", name.key, "db", db, "remedy", advice+setting)
+			"library", library, "queue", name.key, "db", name.db, "remedy", advice+setting)
 	}
 }
 
@@ -111,7 +143,7 @@ func (d *Detector) note(name listName, library string) (isNew bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if before, known := d.found[name]; known {
-		d.found[name] = sighting{before.library, time.Now()}
+		d.found[name] = sighting{cmp.Or(library, before.library), time.Now()}
 		return false
 	}
 	if len(d.found) >= maxReported {
@@ -142,48 +174,4 @@ func (d *Detector) Queues() (queues []vitals.Queue) {
 		queues = append(queues, vitals.Queue{DB: name.db, Key: []byte(name.key), Unprotected: s.library})
 	}
 	return vitals.MergeQueues(queues)
-}
-
-func mayBeJob(list, element []byte) bool {
-	return bytes.HasPrefix(element, []byte("{")) || prefixThrough(list, rqPrefix) != nil
-}
-
-// libraryOf returns "" unless an element is a job. The console's jobs.js looks for the same fields.
-// RQ's elements are only ids, so its queues are known by their names.
-func libraryOf(list, element []byte) string {
-	if prefixThrough(list, rqPrefix) != nil {
-		return rq
-	}
-	if !bytes.Contains(element, []byte(`jid"`)) && !bytes.Contains(element, []byte(`headers"`)) {
-		return ""
-	}
-	var fields struct {
-		JID, Class string
-		Headers    struct{ Task string }
-	}
-	_ = json.Unmarshal(element, &fields) // a field of another type stays empty, as all do without JSON
-	switch {
-	case fields.JID != "" && fields.Class != "":
-		return sidekiq
-	case fields.Headers.Task != "":
-		return celery
-	}
-	return ""
-}
-
-// What the keys of queues have after their namespace. Without a namespace, they lack the first colon.
-const (
-	sidekiqPrefix = ":queue:"
-	rqPrefix      = ":rq:queue:"
-)
-
-// prefixThrough returns a key up to the end of a library's prefix, or nil.
-func prefixThrough(key []byte, prefix string) []byte {
-	if bytes.HasPrefix(key, []byte(prefix[1:])) {
-		return key[:len(prefix)-1]
-	}
-	if i := bytes.Index(key, []byte(prefix)); i >= 0 {
-		return key[:i+len(prefix)]
-	}
-	return nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/delivery"
+	"github.com/raftcask/raftcask/internal/data/joblib"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
@@ -31,13 +32,15 @@ func TestOnlyUnprotectedJobQueuesAreLoggedWithTheirPatterns(t *testing.T) {
 		{"mine", "{shop}:queue:a b", sidekiqJob, "mine,{shop}:queue:*"},
 		{"", "it's, $(x)", sidekiqJob, "it?s????x?"},
 		{"", "celery", celeryJob, "celery*"},
-		{"mail", "mail\x06\x163", celeryJob, "mail,mail??[0-9]"},
+		{"", "mail\x06\x163", celeryJob, "mail"},
+		{"mail", "mail\x06\x163", celeryJob, ""},
+		{"", "lessons", `{"class":"7b","args":[]}`, ""},
 		{"", "rq:queue:low", "id", "rq:queue:*"},
 		{"", "shop:rq:queue:low", "id", "shop:rq:queue:*"},
 		{"queue:*", "queue:default", sidekiqJob, ""},
 		{"", "queue:default", "token", ""},
 		{"", "irq:queue:1", "id", ""},
-		{"", "resque:queue:a", `{"class":"Mailer","args":[{"jid":"1"}]}`, ""},
+		{"", "resque:queue:a", `{"class":"Mailer","args":[{"jid":"1"}]}`, "resque:queue:*"},
 		{"", "chat", `{"class":1,"jid":"ada@example.test"}`, ""},
 		{"", "1.reply.celery.pidbox", `{"headers": {"ticket": "1"}}`, ""},
 		{"", "torn", sidekiqJob[:len(sidekiqJob)-1], ""},
@@ -56,6 +59,27 @@ func TestOnlyUnprotectedJobQueuesAreLoggedWithTheirPatterns(t *testing.T) {
 	}
 }
 
+func TestRQ2WithASingleQueueIsReportedUntilItPops(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		present, _ := ParsePatterns("rq:queue:*")
+		d := NewDetector(present, slog.New(slog.DiscardHandler))
+		spec, _ := command.Find([]byte("blmove"))
+		for _, lists := range []string{"rq:queue:a rq:queue:a:intermediate", "rq:queue:b mine", "c c:intermediate"} {
+			move := command.Call{Spec: spec, Args: bytes.Fields([]byte("blmove " + lists + " LEFT RIGHT 5"))}
+			d.Observe([]command.Call{move}, []command.Reply{command.BulkString("id")})
+		}
+		advice, setting := Advise(present.String(), d.Queues())
+		if len(d.Queues()) != 1 || !strings.Contains(advice, "second queue") || setting != "" {
+			t.Error(d.Queues(), advice, setting)
+		}
+		time.Sleep(curedTime)
+		d.Observe(brpop("rq:queue:a", "id"))
+		if left := d.Queues(); len(left) != 0 {
+			t.Error(left)
+		}
+	})
+}
+
 func FuzzAdvisedSettingProtectsTheQueue(f *testing.F) {
 	for _, key := range []string{
 		"", "on", "--x", "--:queue:a", " a,b ", "{", "}{", `a\`, "[*?", "'\"`\n\x1b", "größe\xff", "\x06\x163", "a\x06\x1610",
@@ -64,7 +88,7 @@ func FuzzAdvisedSettingProtectsTheQueue(f *testing.F) {
 		f.Add([]byte(key))
 	}
 	f.Fuzz(func(t *testing.T, key []byte) {
-		for _, library := range []string{sidekiq, celery, rq} {
+		for _, library := range []string{joblib.Sidekiq, joblib.Celery, joblib.RQ, joblib.Resque} {
 			_, setting := Advise("mine", []vitals.Queue{{Key: []byte(nameOf(0, key).key), Unprotected: library}})
 			text := strings.TrimSuffix(strings.TrimPrefix(setting, "--redeliver '"), "'")
 			p, err := ParsePatterns(text)

@@ -51,15 +51,17 @@ type job struct {
 	pop  delivery.Pop
 	conn *Conn
 
-	// The connection's goroutine owns these two fields.
-	resets     delivery.Resets // It has the counts of the pop's lists, until the pop has run.
-	needsProbe bool            // The job has met a reset, and this connection may be dead too.
+	// The connection's goroutine owns these fields.
+	withListPop bool            // The poll runs in the transaction of that function.
+	resets      delivery.Resets // It has the counts of the pop's lists, until the pop has run.
+	needsProbe  bool            // The job has met a reset, and this connection may be dead too.
 
 	state      state
 	list       string
 	celery     bool
+	polledID   []byte        // It is nil unless a poller has taken the job.
 	rqStatus   *command.Call // nil unless RQ has yet to begin the job
-	refused    bool          // a later write of the connection has found no room; see Conn.Answered
+	refused    bool          // A later command has failed; see Conn.Answered and Conn.Replied.
 	confirming bool          // a pop or a report has the confirmation
 	reportedAt time.Time     // when the leader was last told of the job
 
@@ -95,7 +97,9 @@ func (j *job) observe(p Progress, now time.Time) {
 	}
 	p.Reset = p.Reset || j.last.Reset // a socket may report it only once
 	j.last, j.observedAt = p, now
-	if j.received() && j.followed {
+	if j.polled() {
+		j.observePolled()
+	} else if j.received() && j.followed {
 		j.state = delivered
 	}
 }
@@ -107,7 +111,7 @@ func (j *job) confirmable() bool {
 	if mayBeDropped && j.conn.t.Paused() == 0 {
 		needed = longStartTime
 	}
-	begun := j.state == rendered && j.held >= needed && j.received()
+	begun := j.state == rendered && j.held >= needed && j.received() && !j.polled()
 	return j.state == delivered || j.state == reset || begun
 }
 

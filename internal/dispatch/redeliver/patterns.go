@@ -4,11 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"unicode"
 
 	"github.com/raftcask/raftcask/command/glob"
+	"github.com/raftcask/raftcask/internal/data/joblib"
 )
 
 // The limits of --redeliver. Each pop is matched against all patterns.
@@ -51,11 +53,46 @@ func ParsePatterns(text string) (p Patterns, err error) {
 }
 
 func (p Patterns) compile() any {
-	globs := make([]*glob.Pattern, len(p.texts))
-	for i, text := range p.texts {
-		globs[i], _ = glob.New([]byte(text)) // MaxPatternBytes is within its limit
+	var globs []*glob.Pattern
+	for _, text := range p.texts {
+		for _, reading := range readingsOf(text) {
+			g, _ := glob.New([]byte(reading)) // twice MaxPatternBytes is within its limit
+			globs = append(globs, g)
+		}
 	}
 	return &globs
+}
+
+// readingsOf returns what a user may have meant by a text, in the syntax of KEYS. Doctor, the log and
+// the console print a name with escapes such as \x06, and with its brackets as they are.
+func readingsOf(text string) []string {
+	var decoded, printed []byte
+	for rest := text; rest != ""; {
+		piece, length := cutEscape(rest)
+		rest = rest[length:]
+		if piece == "[" {
+			printed = append(printed, '\\')
+		}
+		printed = append(printed, piece...)
+		decoded = append(decoded, piece...)
+	}
+	return slices.Compact([]string{text, string(decoded), string(printed)})
+}
+
+// cutEscape returns the first byte or escape of a text in the syntax of KEYS, and its length in the
+// text. It knows the escapes of Go's strings too.
+func cutEscape(text string) (piece string, length int) {
+	if text[0] != '\\' {
+		return text[:1], 1
+	}
+	c, multibyte, rest, err := strconv.UnquoteChar(text, '"')
+	switch {
+	case err != nil:
+		return text[:2], 2 // checkPattern has refused a backslash at the end
+	case multibyte:
+		return `\` + string(c), len(text) - len(rest)
+	}
+	return string([]byte{'\\', byte(c)}), len(text) - len(rest)
 }
 
 func checkPattern(pattern string) error {
@@ -63,7 +100,7 @@ func checkPattern(pattern string) error {
 		return errors.New("but needs the names of lists, such as queue:*")
 	}
 	escaped, inClass, braces := false, false, 0
-	for _, c := range pattern {
+	for _, c := range strings.ReplaceAll(pattern, joblib.PrioritySeparator, "??") { // YAML decodes its escapes
 		switch {
 		case escaped:
 			escaped = false
@@ -92,14 +129,33 @@ func checkPattern(pattern string) error {
 	return nil
 }
 
-// Match reports whether a list is a job queue.
+// Match reports whether a list is a job queue. The lists for Celery's priorities go with theirs.
 func (p Patterns) Match(key []byte) bool {
 	if p.Empty() {
 		return false
 	}
 	globs, _ := p.globs.Get().(*[]*glob.Pattern)
 	defer p.globs.Put(globs)
-	return slices.ContainsFunc(*globs, func(g *glob.Pattern) bool { return g.Match(key) })
+	matches := func(name []byte) bool {
+		return slices.ContainsFunc(*globs, func(g *glob.Pattern) bool { return g.Match(name) })
+	}
+	if matches(key) {
+		return true
+	}
+	queue, priority := joblib.CutPriority(key)
+	return priority != nil && matches(queue)
+}
+
+// mayMatchBelow returns false if certainly no key with a prefix matches.
+func (p Patterns) mayMatchBelow(prefix []byte) bool {
+	return slices.ContainsFunc(p.texts, func(text string) bool {
+		plain := strings.IndexAny(text, `*?[\`)
+		if plain < 0 {
+			return strings.HasPrefix(text, string(prefix))
+		}
+		n := min(plain, len(prefix))
+		return text[:n] == string(prefix[:n])
+	})
 }
 
 // Empty reports whether there are no patterns.

@@ -37,6 +37,27 @@ func TestPatternsMatchForManyConnectionsAtOnce(t *testing.T) {
 	matching.Wait()
 }
 
+func TestPatternProtectsTheQueueThatTheUserMeant(t *testing.T) {
+	for _, c := range []struct{ pattern, matched, other string }{
+		{"mail", "mail\x06\x163", "mail3"},
+		{"*:mail", "a:mail\x06\x1610", "a:mail\x06\x16x"},
+		{`mail\x06\x163`, "mail\x06\x163", "mail"},
+		{"mail\x06\x163", "mail\x06\x163", "mail"},
+		{`a\tb\u00a0\xff*`, "a\tb\u00a0\xffz", "ab"},
+		{`a\x2a`, "a*", "ab"},
+		{`a\\x41`, `a\x41`, `a\A`},
+		{`\x41`, "x41", "41"},
+		{"jobs[eu]", "jobs[eu]", "jobs"},
+		{"jobs[eu]", "jobse", "jobseu"},
+		{strings.Repeat("[", MaxPatternBytes-1) + "]", "[", "]"},
+	} {
+		p, err := ParsePatterns(c.pattern)
+		if err != nil || !p.Match([]byte(c.matched)) || p.Match([]byte(c.other)) {
+			t.Errorf("%q must match %q, and not %q: %v", c.pattern, c.matched, c.other, err)
+		}
+	}
+}
+
 func FuzzPatterns(f *testing.F) {
 	f.Add(`queue:*,[a-c]\ ?`)
 	f.Fuzz(func(t *testing.T, text string) {

@@ -18,7 +18,8 @@
 //   - The client closes the connection, and has read everything.
 //
 // The last two need more care with Celery (celery.go) and RQ (rq.go), and after a refused write
-// (Conn.Answered). None holds for a client that was gone before the reply (absent.go).
+// (Conn.Answered). None holds for a client that was gone before the reply (absent.go). Scheduled
+// jobs have their own rules (poll.go). Package joblib recognizes the libraries.
 //
 // A confirmation travels with the connection's next pop. Otherwise it goes into the node's next
 // report, which overtakes other writes as the renewal of a lease does.
@@ -66,6 +67,8 @@ type Tracker struct {
 	random   [6]byte
 	work     wait.Signal
 	draining atomic.Bool
+	// leadersKeepPolls has the value of SetLeadersKeepPolls.
+	leadersKeepPolls atomic.Bool
 	// pausedUntil is nil before the first Pause.
 	pausedUntil atomic.Pointer[time.Time]
 
@@ -112,7 +115,7 @@ func Popped(call *command.Call, reply command.Reply) (list []byte, elements [][]
 	return list, elements
 }
 
-// Covers reports whether a call is a pop that names a matching list.
+// Covers reports whether a call is a pop that names a matching list, or a poll for one.
 func (t *Tracker) Covers(call command.Call) bool {
 	covered, _ := t.match(&call)
 	return covered
@@ -121,7 +124,7 @@ func (t *Tracker) Covers(call command.Call) bool {
 // match is Covers, and also returns the pop's other lists.
 func (t *Tracker) match(call *command.Call) (covered bool, others [][]byte) {
 	if !IsPop(call) {
-		return false, nil
+		return t.isPoll(call), nil
 	}
 	for i := range call.Spec.KeysOf(call.Args) {
 		if t.cfg.Patterns.Match(call.Args[i]) {
@@ -245,6 +248,13 @@ func joinIDs(jobs []*job) (joined []byte) {
 		joined = append(joined, j.pop.ID[:]...)
 	}
 	return joined
+}
+
+// callOf returns a call of a command that clients can send too.
+func callOf(db int, name string, args ...[]byte) command.Call {
+	args = append([][]byte{[]byte(name)}, args...)
+	spec, _ := command.Find(args[0])
+	return command.Call{Spec: spec, Args: args, DB: db}
 }
 
 // newCall returns a call of delivery.Command. Only the decoder of forwarded calls knows that name.

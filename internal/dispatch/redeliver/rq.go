@@ -5,25 +5,17 @@ package redeliver
 // than startTime. So such a job stays unconfirmed for as long as its status is "queued".
 
 import (
-	"bytes"
-	"slices"
-
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/joblib"
 )
-
-// maxRQIDBytes is far more than the 36 bytes of an id that RQ makes itself.
-const maxRQIDBytes = 1 << 10
 
 // rqStatusOf returns the read of a popped job's status, or nil if the list is no queue of RQ.
 func rqStatusOf(db int, list, id []byte) *command.Call {
-	prefix := prefixThrough(list, rqPrefix)
-	if prefix == nil || len(id) > maxRQIDBytes {
+	key := joblib.RQJobKey(list, id)
+	if key == nil {
 		return nil
 	}
-	key := slices.Concat(bytes.TrimSuffix(prefix, []byte("queue:")), []byte("job:"), id)
-	name := []byte("hget")
-	spec, _ := command.Find(name)
-	return &command.Call{Spec: spec, Args: [][]byte{name, key, []byte("status")}, DB: db}
+	return new(callOf(db, "hget", key, []byte(joblib.RQStatus)))
 }
 
 // noteStarts looks at the status of those jobs of RQ that would otherwise be confirmed now. Short
@@ -39,7 +31,7 @@ func (t *Tracker) noteStarts() {
 	t.mu.Unlock()
 	for j, read := range reads {
 		status := t.cfg.Peek(read)
-		if status.IsErr() || string(status.Bytes()) == "queued" {
+		if status.IsErr() || string(status.Bytes()) == joblib.RQQueued {
 			continue
 		}
 		t.mu.Lock()

@@ -33,6 +33,8 @@ type Vitals struct {
 
 	// Queues has the job queues that are unprotected, or have unconfirmed or returned jobs.
 	Queues []Queue `json:"queues,omitempty"`
+	// KeepsPolls reports that the node, as a leader, keeps the scheduled jobs that a poller takes.
+	KeepsPolls bool `json:"keeps_polls,omitempty"`
 
 	// Settings has the values of the flags that must be the same on all nodes.
 	Settings map[string]string `json:"settings"`

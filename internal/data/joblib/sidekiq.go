@@ -1,0 +1,89 @@
+package joblib
+
+// Sidekiq keeps scheduled jobs and retries in two sorted sets. Since version 6.3, its poller removes
+// one due job with a script, runs the client middleware, and pushes the job to its queue on the same
+// connection. The text of that script changes between versions, but its key and its effect do not.
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"slices"
+)
+
+// maxQueueKeyBytes keeps the key of a scheduled job's queue far below the limit for keys.
+const maxQueueKeyBytes = 4 << 10
+
+type sidekiqJob struct {
+	JID, Class, Queue, Wrapped string
+	Args                       json.RawMessage
+	ErrorClass                 string  `json:"error_class"`
+	ErrorMessage               string  `json:"error_message"`
+	EnqueuedAt                 float64 `json:"enqueued_at"`
+}
+
+func parseSidekiq(element []byte) (job sidekiqJob, ok bool) {
+	decode(element, `"jid"`, &job)
+	return job, job.JID != "" && job.Class != ""
+}
+
+func (s sidekiqJob) describe() Job {
+	job := Job{Library: Sidekiq, Name: cmp.Or(s.Wrapped, s.Class), EnqueuedAt: s.EnqueuedAt, OldestAtTail: true}
+	if s.Wrapped != "" { // ActiveJob wraps its job in the first argument
+		var wrappers [1]struct{ Arguments json.RawMessage }
+		_ = json.Unmarshal(s.Args, &wrappers) // otherwise the job shows no arguments
+		s.Args = wrappers[0].Arguments
+	}
+	job.Args, _ = inside(s.Args)
+	if s.ErrorClass != "" {
+		job.Error = s.ErrorClass + ": " + s.ErrorMessage
+	}
+	return job
+}
+
+// PolledSet takes the arguments of a script or a function. It returns the only key if that is a set
+// which Sidekiq polls, and otherwise nil.
+func PolledSet(args [][]byte) []byte {
+	if len(args) < 4 || string(args[2]) != "1" {
+		return nil
+	}
+	set := args[3]
+	switch string(set[len(namespaceOf(set)):]) {
+	case "schedule", "retry":
+		return set
+	}
+	return nil
+}
+
+// QueuePrefix returns what the keys of the queues that belong to a PolledSet begin with.
+func QueuePrefix(set []byte) []byte { return slices.Concat(namespaceOf(set), []byte(queueInfix[1:])) }
+
+// namespaceOf returns the prefix that redis-namespace has added to the name of a set.
+func namespaceOf(set []byte) []byte { return set[:bytes.LastIndexByte(set, ':')+1] }
+
+// Scheduled is a job of a PolledSet.
+type Scheduled struct {
+	Queue []byte // The poller pushes the job to the list with this key.
+	ID    []byte // The pushed job contains this text, whatever else the poller changes.
+}
+
+// ParseScheduled returns false unless a member of a PolledSet is a job.
+func ParseScheduled(set, member []byte) (Scheduled, bool) {
+	job, ok := parseSidekiq(member)
+	queue := append(QueuePrefix(set), cmp.Or(job.Queue, "default")...)
+	if !ok || len(queue) > maxQueueKeyBytes {
+		return Scheduled{}, false
+	}
+	return Scheduled{Queue: queue, ID: []byte(job.JID)}, true
+}
+
+// PopDueScript pushes the first due job of a PolledSet to its queue, pops it again, and returns it.
+// So it changes nothing. Its arguments are the QueuePrefix and the poller's own first one, the time.
+const PopDueScript = `#!lua flags=allow-oom
+local job = redis.call("zrangebyscore", KEYS[1], "-inf", ARGV[2], "limit", 0, 1)[1]
+local fields = job and cjson.decode(job)
+if fields and fields.jid and fields.class then
+  local queue = ARGV[1] .. (fields.queue or "default")
+  redis.call("rpush", queue, job)
+  return redis.call("rpop", queue)
+end`

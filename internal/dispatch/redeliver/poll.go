@@ -1,0 +1,148 @@
+package redeliver
+
+// A poller, such as Sidekiq's, takes a due job from a sorted set with a script, and then pushes it to
+// its queue. Such a script counts as a pop from that queue, so it needs no other kind of record. This
+// node knows a poll by its key. The leader keeps a record only if the script has shortened the set,
+// and has answered with a job.
+//
+// The job is safe only once it is pushed, so neither time nor a close confirms it. These do:
+//
+//   - The connection pushes the job.
+//   - The connection asks for its next job at once, and has seen no error. Then middleware has
+//     dropped the job on purpose, or has sent it elsewhere.
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/joblib"
+)
+
+// isPoll reports whether a call may take a scheduled job of a protected queue.
+func (t *Tracker) isPoll(call *command.Call) bool {
+	switch call.Spec.Name {
+	case "eval", "evalsha", "fcall":
+		set := joblib.PolledSet(call.Args)
+		return set != nil && !call.IsOnce() && t.cfg.Patterns.mayMatchBelow(joblib.QueuePrefix(set))
+	}
+	return false
+}
+
+// SetLeadersKeepPolls says whether every node that may lead writes the record of a poll. Release 0.10
+// does not. Until the first call, the tracker assumes such a node.
+func (t *Tracker) SetLeadersKeepPolls(all bool) { t.leadersKeepPolls.Store(all) }
+
+// withListPop returns a transaction that makes a leader of any release keep the job of a poll. Before
+// the poll, it pops a copy of the first due job from that job's queue. Two counts of the set tell
+// whether the poll has taken anything.
+func withListPop(poll command.Call) command.Call {
+	set := joblib.PolledSet(poll.Args)
+	pop := callOf(poll.DB, "eval", []byte(joblib.PopDueScript), []byte("1"), set, joblib.QueuePrefix(set))
+	pop.Args = append(pop.Args, poll.Args[4:]...)
+	if who := poll.Caller(); who != (command.Caller{}) {
+		pop = pop.By(who)
+	}
+	count := callOf(poll.DB, "zcard", set)
+	return command.TransactionCall(nil, []command.Call{pop, count, poll, count})
+}
+
+// endPoll is endPop for a poll. It returns the reply for the client.
+func (c *Conn) endPoll(j *job, poll *command.Call, reply command.Reply) command.Reply {
+	kept, taken := reply, true
+	if parts := reply.Elems(); j.withListPop && len(parts) == 4 {
+		kept, reply = parts[0], parts[2]
+		taken = parts[3].Int() < parts[1].Int() && bytes.Equal(kept.Bytes(), reply.Bytes())
+	}
+	var scheduled joblib.Scheduled
+	isJob := false
+	if kept.Kind() == command.KindBulk {
+		scheduled, isJob = joblib.ParseScheduled(joblib.PolledSet(poll.Args), kept.Bytes())
+	}
+	protected := isJob && taken && c.t.cfg.Patterns.Match(scheduled.Queue)
+	// In the transaction, a pop of a list by the client's own script leaves a record too.
+	mayHaveRecord := isJob || j.withListPop && !reply.IsErr() && reply.Kind() != command.KindNil
+
+	c.t.mu.Lock()
+	defer c.t.mu.Unlock()
+	switch {
+	case protected:
+		j.list = string(scheduled.Queue)
+		j.polledID = scheduled.ID
+		c.unrendered = append(c.unrendered, j)
+	case mayHaveRecord:
+		j.state = delivered
+	default:
+		j.state = over
+	}
+	return reply
+}
+
+func (j *job) polled() bool { return j.polledID != nil }
+
+// observePolled decides about a polled job that was not pushed.
+func (j *job) observePolled() {
+	late := j.held >= startTime
+	cannotWait := j.refused || j.conn.t.Paused() > 0
+	switch {
+	case j.followed && (late || j.refused), late && cannotWait, j.held >= longStartTime:
+		j.state = over
+	case j.followed && j.received():
+		j.state = delivered
+	}
+}
+
+// Replied looks at each reply that the client gets. Any error makes a poller drop its job.
+func (c *Conn) Replied(reply *command.Reply) {
+	if c == nil || !c.polls || !hasError(reply) {
+		return
+	}
+	c.t.mu.Lock()
+	defer c.t.mu.Unlock()
+	for _, j := range c.jobs {
+		if j.polled() {
+			j.refused = true
+		}
+	}
+}
+
+func hasError(r *command.Reply) bool {
+	return r.IsErr() || slices.ContainsFunc(r.Elems(), command.Reply.IsErr)
+}
+
+// notePushes confirms the polled jobs that calls have pushed.
+func (c *Conn) notePushes(calls []command.Call, replies []command.Reply) {
+	for _, j := range c.jobs[:min(len(c.jobs), maxCarried)] {
+		if !j.polled() {
+			continue
+		}
+		pushed := pushes(calls, replies, j.polledID)
+		c.t.mu.Lock()
+		switch {
+		case j.state != rendered:
+		case pushed:
+			j.state = delivered
+		case !j.refused: // the middleware is at work, and its commands may be slow
+			j.held = 0
+		}
+		c.t.mu.Unlock()
+	}
+}
+
+// pushes reports whether one of the calls has pushed the job with an id to a list.
+func pushes(calls []command.Call, replies []command.Reply, id []byte) bool {
+	hasID := func(element []byte) bool { return bytes.Contains(element, id) }
+	for i := range min(len(calls), len(replies)) {
+		switch call := &calls[i]; call.Spec.Name {
+		case "lpush", "rpush":
+			if !replies[i].IsErr() && slices.ContainsFunc(call.Args[2:], hasID) {
+				return true
+			}
+		case "exec":
+			if pushes(call.Queued(), replies[i].Elems(), id) {
+				return true
+			}
+		}
+	}
+	return false
+}
