@@ -58,7 +58,7 @@ func (s nodeCollector) Collect(to chan<- prometheus.Metric) {
 	add(counter, "entry_bytes_total", "Bytes of log entries proposed.", group, float64(counters.EntryBytes.Load()))
 	add(gauge, "proposer_queue_bytes", "Bytes in the leader's write queue.", group, float64(node.Group().QueueBytes()))
 	add(counter, "overloaded_total", "Operations refused because the leader's write queue was full, or because they timed out in it.", group, float64(counters.Overloaded.Load()))
-	add(gauge, "unprotected_queues", "Queues of Sidekiq, Celery or RQ that clients of this node have popped in the last day, and that --redeliver does not match.", nil, float64(len(s.Unprotected.Queues())))
+	add(gauge, "unprotected_queues", "Queues of Sidekiq, Celery, RQ or Resque that clients of this node have popped in the last day, and that --redeliver does not protect.", nil, float64(len(s.Unprotected.Queues())))
 	add(gauge, "jobs_unconfirmed", "Popped jobs that are kept until their worker has them (--redeliver). Only the leader counts them.", group, float64(s.Sweeper.Unconfirmed()))
 	add(counter, "jobs_returned_total", "Unconfirmed jobs that this node has pushed back to their queues as the leader. They may run twice.", group, float64(s.Sweeper.Returned()))
 	add(counter, "jobs_given_up_total", "Jobs that this node has stopped returning as the leader, because a client reset its connection after each pop.", nil, float64(s.Sweeper.GivenUp()))

@@ -25,6 +25,7 @@ import (
 // A reply is a string, a number, null, an array, {"error", "outcome"}, or {"head", "length"} for a
 // string that is longer than "cut". With "stale", the node reads its own data, and "age_ms" is the
 // highest possible age of that data, or -1 if the node cannot tell. SELECT lasts for one request.
+// Jobs and queues come with a description (jobs.go).
 
 // allowed are the commands that the page sends. The route is no second way to run all others.
 var allowed = []string{
@@ -80,7 +81,7 @@ func serveCommands(v *web.Request) {
 		begin := time.Now()
 		reply := run.do(args)
 		answer.TookUS = append(answer.TookUS, time.Since(begin).Microseconds())
-		answer.Replies = append(answer.Replies, out.whole(reply))
+		answer.Replies = append(answer.Replies, withJobs(args, out.whole(reply)))
 	}
 	for _, args := range req.may {
 		answer.May = append(answer.May, v.Client.May(args))

@@ -25,6 +25,7 @@ func (c *Config) deliveries(v *web.Request) {
 		if selectable && v.Client.May(web.Args("raftcask", "queues", string(q.Key), "1")) {
 			queues = append(queues, map[string]any{
 				"db": q.DB, "key": widen(q.Key), "unprotected": q.Unprotected, "unconfirmed": q.Unconfirmed, "returned": q.Returned,
+				"info": infoOf(q.Key),
 			})
 		}
 	}

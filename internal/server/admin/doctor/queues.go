@@ -61,7 +61,7 @@ func (e *exam) queues() string {
 				"Such a job may have run several times, or never. The node's log names the queue and the client. Let the client keep its connection, or send QUIT.")
 		}
 	}
-	return "no unprotected pop by Sidekiq, Celery or RQ is known"
+	return "no unprotected pop by Sidekiq, Celery, RQ or Resque is known"
 }
 
 // nameUnprotected returns "" if all queues are protected.

@@ -7,7 +7,7 @@ import { count, duration, moment, relative, size } from './format.js';
 import { jobOf, showJob, timeOf } from './jobs.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
-/** @typedef {Bytes | {head: Bytes, length: number}} Cell a long string comes without its end */
+/** @typedef {Bytes | {head: Bytes, length: number, job?: import('./jobs.js').Job}} Cell a long string comes without its end, and a job with its description */
 /** @typedef {(c: Cell) => import('./dom.js').Leaf} Member shows a cell that can be opened */
 /** @typedef {{headings: string[], rows: (member: Member) => import('./dom.js').Child[][], next: string | undefined, timed?: boolean}} Sheet */
 /** @typedef {{from: string | undefined, reversed: boolean}} Start where a page begins, and in which direction it goes */
@@ -34,10 +34,13 @@ const lineBytes = 160;
 export const headOf = (c) => (typeof c === 'string' ? c : c.head);
 
 /** @param {Cell} c */
-export const cell = (c) => h('span', 'data', show(headOf(c).slice(0, lineBytes)), (typeof c !== 'string' || c.length > lineBytes) && h('span', 'faint', ` … ${size(c.length)}`));
+const isCut = (c) => headOf(c).length < c.length;
 
 /** @param {Cell} c */
-const jsonOf = (c) => (typeof c === 'string' && /^\s*[[{]/.test(c) ? indent(c) : null);
+export const cell = (c) => h('span', 'data', show(headOf(c).slice(0, lineBytes)), (isCut(c) || c.length > lineBytes) && h('span', 'faint', ` … ${size(c.length)}`));
+
+/** @param {Cell} c */
+const jsonOf = (c) => (!isCut(c) && /^\s*[[{]/.test(headOf(c)) ? indent(headOf(c)) : null);
 
 /**
  * Returns a member in one line. If there is more to see, the line can be opened; see wholeMember.
@@ -57,7 +60,7 @@ export function briefMember(c, index) {
 /** @param {Cell} c */
 export function wholeMember(c) {
   const json = jsonOf(c);
-  return h('pre', {}, json === null ? show(headOf(c), true) : showJSON(json), typeof c !== 'string' && h('span', 'faint', ` … ${size(c.length)}`));
+  return h('pre', {}, json === null ? show(headOf(c), true) : showJSON(json), isCut(c) && h('span', 'faint', ` … ${size(c.length)}`));
 }
 
 /**

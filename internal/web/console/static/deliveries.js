@@ -9,6 +9,7 @@ import { count, list, plural } from './format.js';
  * @typedef {object} Report
  * @property {number} db
  * @property {Bytes} key
+ * @property {import('./jobs.js').QueueInfo} info
  * @property {string} unprotected the library that pops the list without protection, or ''
  * @property {number} unconfirmed
  * @property {number} returned

@@ -1,4 +1,4 @@
-// Recognizes the jobs of well-known queues.
+// Shows the jobs that the node has recognized (jobs.go).
 
 import { decode, encode, show } from './bytes.js';
 import { h } from './dom.js';
@@ -12,6 +12,15 @@ import { h } from './dom.js';
  * @property {string} [args]
  * @property {string} [error]
  * @property {number} [at] when it was enqueued, in Unix milliseconds
+ * @property {boolean} [oldest_at_tail]
+ */
+
+/**
+ * What the key of a queue says about it.
+ * @typedef {object} QueueInfo
+ * @property {Bytes} [name]
+ * @property {string} [priority]
+ * @property {{system: string, prefix: Bytes, fields: string[]}} [hashes] the members are ids of these
  */
 
 const shownArgs = 200;
@@ -27,35 +36,13 @@ export function timeOf(value) {
   return [n * 1000, n].find((ms) => ms >= 1e12 && ms < 4e12);
 }
 
-/** @param {unknown} value */
-const text = (value) => (typeof value === 'string' ? value : undefined);
-
 /**
- * Returns the inside of the first list with this name. It is copied from the text, because JSON.parse
- * rounds long ids.
- * @param {string} json
- * @param {string} name
- */
-function listIn(json, name) {
-  const before = `"${name}":[`;
-  if (!json.includes(before)) return undefined;
-  const rest = json.slice(json.indexOf(before) + before.length);
-  let depth = 0;
-  for (const token of rest.matchAll(/"(?:[^"\\]|\\.)*"|[[\]]/g)) {
-    if (token[0] === '[') depth++;
-    if (token[0] === ']' && depth-- === 0) return rest.slice(0, token.index);
-  }
-  return undefined;
-}
-
-/**
- * Returns the name of a queue. Celery keeps each priority in a list of its own, whose key ends in two
- * control characters and the number.
+ * Returns the name of a queue.
  * @param {Bytes} key
+ * @param {QueueInfo} info
  */
-export function showQueueName(key) {
-  const [name, priority, more] = key.split('\x06\x16');
-  return /^\d$/.test(priority || '') && more === undefined ? [show(name), h('span', 'faint', ` priority ${priority}`)] : show(key);
+export function showQueueName(key, { name = '', priority }) {
+  return priority ? [show(name.slice(0, key.length)), h('span', 'faint', ` priority ${priority}`)] : show(key);
 }
 
 /**
@@ -64,6 +51,7 @@ export function showQueueName(key) {
  * @returns {Job}
  */
 export function jobOf(member) {
+  if (member && typeof member !== 'string' && member.job) return { ...member.job, at: timeOf(member.job.at) };
   /** @type {any} */
   let o;
   try {
@@ -72,15 +60,6 @@ export function jobOf(member) {
     // It is no JSON, and so no job.
   }
   if (!o) return {};
-  if (text(o.jid) && text(o.class)) {
-    const args = listIn(decode(String(member)) || '', o.wrapped ? 'arguments' : 'args'); // ActiveJob wraps its job in the first argument
-    const error = text(o.error_class) && `${o.error_class}: ${text(o.error_message) || ''}`;
-    return { system: 'Sidekiq', name: text(o.wrapped) || o.class, args, error, at: timeOf(o.enqueued_at) };
-  }
-  if (o.headers && text(o.headers.task)) {
-    const args = [text(o.headers.argsrepr) || '', text(o.headers.kwargsrepr) || ''].map((s) => s.replace(/^[([](.*?),?[)\]]$|^\{\}$/s, '$1'));
-    return { system: 'Celery', name: o.headers.task, args: args.filter(Boolean).join(', ') }; // Celery's messages have no time
-  }
   return { at: ['enqueued_at', 'enqueuedAt', 'created_at', 'createdAt', 'timestamp'].map((field) => timeOf(o[field])).find(Boolean) };
 }
 

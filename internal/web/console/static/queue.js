@@ -10,6 +10,7 @@ import { jobOf, timeOf } from './jobs.js';
 /** @typedef {import('./api.js').Command} Command */
 /** @typedef {import('./collections.js').Cell} Cell */
 /** @typedef {import('./live.js').Read} Read */
+/** @typedef {import('./jobs.js').QueueInfo} QueueInfo */
 
 /**
  * The member of a queue that has waited longest.
@@ -26,6 +27,7 @@ import { jobOf, timeOf } from './jobs.js';
  * @typedef {object} Queue
  * @property {Bytes} key
  * @property {string} type
+ * @property {QueueInfo} info
  * @property {number} revision
  * @property {number} length NaN: it could not be read
  * @property {Failure} [failure]
@@ -42,7 +44,7 @@ export const shownGroups = 5;
  * @param {number} db
  * @param {Bytes} prefix
  * @param {Bytes | undefined} after
- * @returns {Promise<{found: [Bytes, string, number][], next: Bytes | undefined}>}
+ * @returns {Promise<{found: [Bytes, string, number, QueueInfo][], next: Bytes | undefined}>}
  */
 export async function listQueues(read, db, prefix, after) {
   const inside = session.prefixes.some((p) => prefix.startsWith(p)) ? [prefix] : session.prefixes.filter((p) => p.startsWith(prefix)).sort();
@@ -84,12 +86,12 @@ async function askEach(read, db, items, ask, take) {
  * been written since.
  * @param {Read} read
  * @param {number} db
- * @param {[Bytes, string, number][]} found
+ * @param {[Bytes, string, number, QueueInfo][]} found
  * @param {Queue[]} known
  */
 export async function readQueues(read, db, found, known) {
   /** @type {Queue[]} */
-  const queues = found.map(([key, type, revision]) => known.find((q) => q.key === key && q.revision === revision && type !== 'stream') || { key, type, revision, length: NaN });
+  const queues = found.map(([key, type, revision, info]) => known.find((q) => q.key === key && q.revision === revision && type !== 'stream') || { key, type, revision, info, length: NaN });
   const fresh = queues.filter((q) => Number.isNaN(q.length));
   await askEach(read, db, fresh, (q) => [[(collections[q.type] || { length: '' }).length, q.key], ...probes[q.type](q.key)], (q, replies) => {
     const [length, first, second] = replies.map((reply) => (reply instanceof Failure ? undefined : reply));
@@ -98,7 +100,7 @@ export async function readQueues(read, db, found, known) {
     if (q.type === 'stream' && second) q.groups = parseGroups(second.filter((/** @type {any[]} */ g) => typeof g[1] === 'string'));
     if (first && first.length > 0) q.oldest = oldestOf(q.type, first, second);
   });
-  await Promise.all([followRQ(read, db, fresh), dateGroups(read, db, fresh)]);
+  await Promise.all([followIds(read, db, fresh), dateGroups(read, db, fresh)]);
   return queues;
 }
 
@@ -121,24 +123,25 @@ function oldestOf(type, first, second) {
     const job = jobOf(member);
     return { member, job, reversed: i === 1, at: job.at };
   });
-  if (tail.job.system) return tail; // Sidekiq and Celery push at the head, and pop at the tail
+  if (tail.job.system) return tail.job.oldest_at_tail ? tail : head;
   if (head.at === undefined || tail.at === undefined) return { ...head, at: undefined, guessed: true };
   return tail.at < head.at ? tail : head;
 }
 
 /**
- * RQ's queues hold only ids, of which the oldest is at the head. Each job is a hash.
+ * Some queues hold only ids, of which the oldest is at the head. Each job is a hash.
  * @param {Read} read
  * @param {number} db
  * @param {Queue[]} queues
  */
-function followRQ(read, db, queues) {
-  const readable = session.prefixes.some((p) => 'rq:job:'.startsWith(p));
-  const ids = queues.flatMap((q) => (readable && q.oldest && /^rq:(queue|scheduled|wip|failed|deferred|finished):/.test(q.key) ? [q.oldest] : []));
-  return askEach(read, db, ids, (o) => [['HMGET', `rq:job:${headOf(o.member)}`, 'description', 'enqueued_at']], (o, [reply]) => {
+function followIds(read, db, queues) {
+  /** @param {Bytes} prefix */
+  const readable = (prefix) => session.prefixes.some((p) => prefix.startsWith(p));
+  const ids = queues.flatMap(({ oldest, info: { hashes } }) => (oldest && hashes && readable(hashes.prefix) ? [{ o: oldest, hashes }] : []));
+  return askEach(read, db, ids, ({ o, hashes }) => [['HMGET', hashes.prefix + headOf(o.member), ...hashes.fields]], ({ o, hashes }, [reply]) => {
     if (reply instanceof Failure || reply[0] === null) return;
     const [, name, args] = /^([^(]*)\(?(.*?)\)?$/s.exec(decode(headOf(reply[0])) || '') || [];
-    Object.assign(o, { job: { system: 'RQ', name, args }, guessed: false, at: o.score === undefined ? timeOf(reply[1]) : o.at });
+    Object.assign(o, { job: { system: hashes.system, name, args }, guessed: false, at: o.score === undefined ? timeOf(reply[1]) : o.at });
   });
 }
 

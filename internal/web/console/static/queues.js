@@ -101,7 +101,7 @@ const isAbout = (report, q) => q.type === 'list' && q.key.slice(0, reportedBytes
  * @param {Report[]} reports
  */
 function withReported(queues, reports) {
-  return [...queues, ...reports.filter((r) => !queues.some((q) => isAbout(r, q))).map(({ key }) => ({ key, type: 'list', revision: 0, length: 0 }))];
+  return [...queues, ...reports.filter((r) => !queues.some((q) => isAbout(r, q))).map(({ key, info }) => ({ key, info, type: 'list', revision: 0, length: 0 }))];
 }
 
 /**
@@ -116,7 +116,7 @@ function withDrained(db, queues, known, next) {
   /** @param {Queue} q */
   const hadJobs = (q) => (trends.get(idOf(db, q.key)) || { samples: [] }).samples.some((s) => s.length > 0 || s.reported);
   const drained = known.filter((q) => next === undefined && q.type !== 'stream' && hadJobs(q) && !queues.some((other) => other.key === q.key));
-  return [...queues, ...drained.slice(0, 20).map(({ key, type }) => ({ key, type, revision: 0, length: 0 }))].sort((a, b) => (a.key < b.key ? -1 : 1));
+  return [...queues, ...drained.slice(0, 20).map(({ key, type, info }) => ({ key, type, info, revision: 0, length: 0 }))].sort((a, b) => (a.key < b.key ? -1 : 1));
 }
 
 /**
@@ -169,7 +169,7 @@ function queueRow(db, q, report) {
   const trend = trends.get(idOf(db, q.key));
   const reversed = q.type === 'list' && q.oldest && q.oldest.reversed;
   return h('li', {}, h('a', { href: link('keys', { db: inDatabase(db), key: q.key, order: reversed ? 'reversed' : undefined }) },
-    h('span', 'what', typeTag(q.type), h('span', 'data clip', showQueueName(q.key.slice(0, shownBytes))), report && report.unprotected && h('span', 'tag unprotected', 'unprotected')),
+    h('span', 'what', typeTag(q.type), h('span', 'data clip', showQueueName(q.key.slice(0, shownBytes), q.info)), report && report.unprotected && h('span', 'tag unprotected', 'unprotected')),
     h('strong', 'length', q.length >= 0 ? count(q.length) : '–'), growth(trend), oldestJob(q, trend), countCells(report)));
 }
 

@@ -1,0 +1,36 @@
+package joblib
+
+import (
+	"bytes"
+	"testing"
+)
+
+var examples = map[string]Job{
+	`{"jid":"1","class":"A","args":[12345678901234567890],"enqueued_at":1.5,"error_class":"E","error_message":"m"}`: {Sidekiq, "A", "12345678901234567890", "E: m", 1.5, true},
+
+	`{"jid":"1","class":"W","wrapped":"A","args":[{"arguments":[[7],"a]"]}]}`: {Sidekiq, "A", `[7],"a]"`, "", 0, true},
+	`{"headers":{"task":"add","argsrepr":"(1,)","kwargsrepr":"{'b': 2}"}}`:    {Celery, "add", "1, {'b': 2}", "", 0, true},
+	`{"class":"A","args":[{"jid":"1"}]}`:                                      {Resque, "A", `{"jid":"1"}`, "", 0, false},
+	`{"class":"A","args":null}`:                                               {},
+	`{"jid":"1","class":"A"`:                                                  {},
+}
+
+func TestJobsAreShownAsCalls(t *testing.T) {
+	for element, want := range examples {
+		if got, _ := Parse([]byte("shop:queue:mail"), []byte(element)); got != want {
+			t.Errorf("%s: got %+v, want %+v", element, got, want)
+		}
+	}
+}
+
+func FuzzScheduledJobStaysInItsNamespace(f *testing.F) {
+	for element := range examples {
+		f.Add([]byte("shop:retry"), []byte(element))
+	}
+	f.Fuzz(func(t *testing.T, key, element []byte) {
+		Family(LibraryOf(key, element), key)
+		if job, ok := ParseScheduled(key, element); ok && !bytes.HasPrefix(job.Queue, QueuePrefix(key)) {
+			t.Errorf("%q leads to %q", key, job.Queue)
+		}
+	})
+}
