@@ -38,7 +38,7 @@ type Job struct {
 // only ids; see RQJobPrefix.
 func Parse(key, member []byte) (job Job, ok bool) {
 	if job, ok := parseSidekiq(member); ok {
-		return job.describe(), true
+		return job.describe(member), true
 	}
 	if job, ok := parseCelery(member); ok {
 		return job, true

@@ -23,6 +23,19 @@ func TestJobsAreShownAsCalls(t *testing.T) {
 	}
 }
 
+func TestArgumentsDoNotChooseTheQueueOfAScheduledJob(t *testing.T) {
+	for fields, want := range map[string]string{
+		`"queue" : "a\u0026b", "args":[{"queue":"x"},"queue","y"]`:       "a&b",
+		`"args":["\\","]}\",\"queue\":\"x"],"retry":true,"queue":"mail"`: "mail",
+		`"tag":"queue","queue":null,"args":{"a":1,"queue":"x"}`:          "default",
+	} {
+		job, _ := ParseScheduled([]byte("shop:retry"), []byte(`{"class":"A",`+fields+`,"jid":"1"}`))
+		if string(job.Queue) != "shop:queue:"+want {
+			t.Errorf("%s: got %q, want %q", fields, job.Queue, want)
+		}
+	}
+}
+
 func FuzzScheduledJobStaysInItsNamespace(f *testing.F) {
 	for element := range examples {
 		f.Add([]byte("shop:retry"), []byte(element))

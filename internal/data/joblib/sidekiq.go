@@ -14,21 +14,33 @@ import (
 // maxQueueKeyBytes keeps the key of a scheduled job's queue far below the limit for keys.
 const maxQueueKeyBytes = 4 << 10
 
-type sidekiqJob struct {
-	JID, Class, Queue, Wrapped string
-	Args                       json.RawMessage
-	ErrorClass                 string  `json:"error_class"`
-	ErrorMessage               string  `json:"error_message"`
-	EnqueuedAt                 float64 `json:"enqueued_at"`
-}
+type sidekiqJob struct{ jid, class, queue string }
 
 func parseSidekiq(element []byte) (job sidekiqJob, ok bool) {
-	decode(element, `"jid"`, &job)
-	return job, job.JID != "" && job.Class != ""
+	complete := scanStrings(element, func(name, value []byte) {
+		switch string(name) {
+		case `"jid"`:
+			job.jid = unquote(value)
+		case `"class"`:
+			job.class = unquote(value)
+		case `"queue"`:
+			job.queue = unquote(value)
+		}
+	})
+	return job, complete && job.jid != "" && job.class != ""
 }
 
-func (s sidekiqJob) describe() Job {
-	job := Job{Library: Sidekiq, Name: cmp.Or(s.Wrapped, s.Class), EnqueuedAt: s.EnqueuedAt, OldestAtTail: true}
+// describe reads the other fields of the job's element.
+func (j sidekiqJob) describe(element []byte) Job {
+	var s struct {
+		Wrapped      string
+		Args         json.RawMessage
+		ErrorClass   string  `json:"error_class"`
+		ErrorMessage string  `json:"error_message"`
+		EnqueuedAt   float64 `json:"enqueued_at"`
+	}
+	decode(element, `"jid"`, &s)
+	job := Job{Library: Sidekiq, Name: cmp.Or(s.Wrapped, j.class), EnqueuedAt: s.EnqueuedAt, OldestAtTail: true}
 	if s.Wrapped != "" { // ActiveJob wraps its job in the first argument
 		var wrappers [1]struct{ Arguments json.RawMessage }
 		_ = json.Unmarshal(s.Args, &wrappers) // otherwise the job shows no arguments
@@ -70,11 +82,11 @@ type Scheduled struct {
 // ParseScheduled returns false unless a member of a PolledSet is a job.
 func ParseScheduled(set, member []byte) (Scheduled, bool) {
 	job, ok := parseSidekiq(member)
-	queue := append(QueuePrefix(set), cmp.Or(job.Queue, "default")...)
+	queue := append(QueuePrefix(set), cmp.Or(job.queue, "default")...)
 	if !ok || len(queue) > maxQueueKeyBytes {
 		return Scheduled{}, false
 	}
-	return Scheduled{Queue: queue, ID: []byte(job.JID)}, true
+	return Scheduled{Queue: queue, ID: []byte(job.jid)}, true
 }
 
 // PopDueScript pushes the first due job of a PolledSet to its queue, pops it again, and returns it.

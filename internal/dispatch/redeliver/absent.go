@@ -34,8 +34,11 @@ const (
 	busyTime = 250 * time.Millisecond
 )
 
-// HasUnrendered reports whether a pop has taken a job since the last call of Rendered.
-func (c *Conn) HasUnrendered() bool { return c != nil && len(c.unrendered) > 0 }
+// HasUnrendered reports whether a pop has taken a job since the last call of Rendered. A poll does
+// not count, because no close confirms its job.
+func (c *Conn) HasUnrendered() bool {
+	return c != nil && slices.ContainsFunc(c.unrendered, func(j *job) bool { return !j.polled() })
+}
 
 // InputEnded notes that the client has closed its side. The jobs that it did not have by then return.
 //

@@ -202,8 +202,11 @@ func (c *Conn) Next() {
 	for _, j := range jobs {
 		j.followed = true
 	}
+	open := slices.ContainsFunc(jobs, func(j *job) bool { return j.state == rendered })
 	c.t.mu.Unlock()
-	c.observe(jobs)
+	if open { // asking the kernel takes two system calls
+		c.observe(jobs)
+	}
 }
 
 func (c *Conn) observe(jobs []*job) {

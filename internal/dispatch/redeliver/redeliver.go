@@ -186,6 +186,7 @@ func (t *Tracker) beginReport() (confirmed, renewed []*job) {
 	}
 	for _, j := range t.jobs {
 		switch {
+		case j.polled() && now.Sub(j.reportedAt) < tick: // the next poll confirms it without an entry
 		case j.confirmable() && !j.confirming:
 			j.confirming, j.reportedAt = true, now
 			confirmed = append(confirmed, j)
