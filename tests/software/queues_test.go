@@ -25,10 +25,15 @@ import (
 //
 // The producer reads the names of jobs, and repeats each name when its job is enqueued. At the end
 // of its input, it checks the results, and what the queue's dashboard shows. The worker adds a
-// line with the time to the file with the job's name in the directory DONE. A job whose name begins
-// with "retry" fails once, and one that begins with "later" is scheduled. One that begins with
-// "busy" waits while DONE has a file "hold", and then takes 10 to 30 ms. bench/queues runs these
-// programs too.
+// line with the time to the file with the job's name in the directory DONE. Words in the name say
+// what else a job does:
+//
+//	retry   fails once
+//	later   is scheduled
+//	busy    waits while DONE has a file "hold", and then takes 10 to 30 ms
+//	stuck   in its first run, works for 2 s, writes its process id to NAME.pid, and hangs
+//
+// "busy" may be followed by one of the first two. bench/queues runs these programs too.
 type queueProgram struct {
 	name             string
 	db               int // of its queue
@@ -227,8 +232,10 @@ func (r *queueRun) finish() error {
 }
 
 // await waits until the worker has done the jobs.
-func (r *queueRun) await(jobs []string) error {
-	ctx, cancel := context.WithTimeout(r.t.Context(), testTimeout)
+func (r *queueRun) await(jobs []string) error { return r.awaitWithin(testTimeout, jobs) }
+
+func (r *queueRun) awaitWithin(timeout time.Duration, jobs []string) error {
+	ctx, cancel := context.WithTimeout(r.t.Context(), timeout)
 	defer cancel()
 	left := slices.Clone(jobs)
 	return poll(ctx, func() error {

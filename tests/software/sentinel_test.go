@@ -96,7 +96,11 @@ func (f *fleet) holdBacklog(q *queueRun, n int) error {
 // withPrintedSettings returns the program as docs/queues.md sets it up.
 func (p queueProgram) withPrintedSettings(t *testing.T, sentinels []string) queueProgram {
 	t.Helper()
-	settings := "env SETTINGS=" + printedSettings(t, "queues.md", p.name, sentinels) + " "
+	return p.withSettings(printedSettings(t, "queues.md", p.name, sentinels))
+}
+
+func (p queueProgram) withSettings(path string) queueProgram {
+	settings := "env SETTINGS=" + path + " "
 	if p.name == "RQ" { // its settings are the worker
 		p.worker = `PYTHONPATH=. sh -c 'exec /usr/bin/python3 "$SETTINGS"'`
 	}

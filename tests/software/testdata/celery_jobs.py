@@ -1,13 +1,12 @@
 """The jobs of a Celery worker and, when run as a program, their producer. See queues_test.go."""
 import gc
 import os
-import random
 import runpy
 import sys
-import time
-from pathlib import Path
 
 from celery import Celery
+
+from work import perform
 
 # Kombu 5.2 may stop asking for jobs when the collector frees an old connection after a reconnection,
 # also beside Redis: https://github.com/celery/kombu/pull/2007
@@ -22,15 +21,9 @@ else:
 
 @app.task(bind=True, name="job")
 def job(self, name):
-    if name.startswith("retry") and self.request.retries == 0:
+    if "retry" in name and self.request.retries == 0:
         raise self.retry(countdown=1)
-    if name.startswith("busy"):
-        while Path(os.environ["DONE"], "hold").exists():
-            time.sleep(0.02)
-        time.sleep(random.uniform(0.01, 0.03))
-    with Path(os.environ["DONE"], name).open("a") as runs:
-        runs.write(f"{time.time()}\n")
-    return name
+    return perform(name)
 
 
 def restore():
@@ -49,11 +42,12 @@ elif __name__ == "__main__":
     results = {}
     for line in sys.stdin:
         name = line.strip()
+        countdown = 1 if "later" in name else None
         try:
             if name.startswith("busy"):
-                job.apply_async([name], ignore_result=True)
+                job.apply_async([name], countdown=countdown, ignore_result=True)
             else:
-                results[name] = job.apply_async([name], countdown=1 if name.startswith("later") else None)
+                results[name] = job.apply_async([name], countdown=countdown)
             print(name, flush=True)
         except Exception as e:
             print(f"failed: {e!r}", flush=True)

@@ -1,6 +1,5 @@
 """The jobs of an RQ worker and, when run as a program, their producer. See queues_test.go."""
 import os
-import random
 import runpy
 import subprocess
 import sys
@@ -11,34 +10,36 @@ from pathlib import Path
 from redis import Redis
 from rq import Queue, Retry
 
+from work import perform
+
 
 def job(name):
     failed = Path(os.environ["DONE"], name + ".failed")
-    if name.startswith("retry") and not failed.exists():
+    if "retry" in name and not failed.exists():
         failed.touch()
         raise RuntimeError("the first attempt fails")
-    if name.startswith("busy"):
-        while Path(os.environ["DONE"], "hold").exists():
-            time.sleep(0.02)
-        time.sleep(random.uniform(0.01, 0.03))
-    with Path(os.environ["DONE"], name).open("a") as runs:
-        runs.write(f"{time.time()}\n")
-    return name
+    return perform(name)
 
 
-if __name__ == "__main__":
+if __name__ == "__main__" and sys.argv[1:] == ["recover"]:
+    recover = runpy.run_path(os.environ["SETTINGS"])["recover"]
+    while True:
+        recover()
+        time.sleep(1)
+elif __name__ == "__main__":
     url = os.environ["NODE"] + "/4" + os.environ.get("NODE_QUERY", "")
-    connection = runpy.run_path(os.environ["SETTINGS"])["connection"] if "SETTINGS" in os.environ else Redis.from_url(url)
-    queue, jobs = Queue(connection=connection), {}
+    settings = runpy.run_path(os.environ["SETTINGS"]) if "SETTINGS" in os.environ else {"connection": Redis.from_url(url)}
+    queue, jobs = Queue(connection=settings["connection"]), {}
     for line in sys.stdin:
         name = line.strip()
+        retry = Retry(max=2, interval=1) if "retry" in name or "plain" in name else settings.get("retry")
         try:
-            if name.startswith("later"):
-                jobs[name] = queue.enqueue_in(timedelta(seconds=1), "rq_jobs.job", name)
-            elif name.startswith("busy"):
-                queue.enqueue("rq_jobs.job", name, job_id=name)
+            if "later" in name:
+                enqueued = queue.enqueue_in(timedelta(seconds=1), "rq_jobs.job", name, job_id=name)
             else:
-                jobs[name] = queue.enqueue("rq_jobs.job", name, retry=Retry(max=2, interval=1))
+                enqueued = queue.enqueue("rq_jobs.job", name, job_id=name, retry=retry)
+            if not name.startswith("busy"):
+                jobs[name] = enqueued
             print(name, flush=True)
         except Exception as e:
             print(f"failed: {e!r}", flush=True)

@@ -1,6 +1,7 @@
 # The jobs of a Sidekiq worker and, when run as a program, their producer. See queues_test.go.
 require "sidekiq"
 require "sidekiq/api"
+require "sidekiq/scheduled"
 
 if ENV["SETTINGS"]
   load ENV["SETTINGS"]
@@ -9,7 +10,16 @@ else
   Sidekiq.configure_client { |config| config.redis = redis }
   Sidekiq.configure_server { |config| config.redis = redis }
 end
-Sidekiq.configure_server { |config| config.options[:poll_interval_average] = 0.2 } # for scheduled jobs and retries
+
+def held? = File.exist?(File.join(ENV["DONE"], "hold"))
+
+# Lets scheduled jobs and retries pile up with the backlog, so that a failure meets a busy poller.
+class HeldPoller < Sidekiq::Scheduled::Enq
+  def enqueue_jobs
+    super unless held?
+  end
+end
+Sidekiq.configure_server { |config| config.options.merge!(poll_interval_average: 0.2, scheduled_enq: HeldPoller) }
 
 class Job
   include Sidekiq::Worker
@@ -17,12 +27,17 @@ class Job
 
   def perform(id)
     path = File.join(ENV["DONE"], id)
-    if id.start_with?("retry") && !File.exist?("#{path}.failed")
+    if id.include?("retry") && !File.exist?("#{path}.failed")
       File.write("#{path}.failed", "")
       raise "the first attempt fails"
     end
+    if id.start_with?("stuck") && !File.exist?("#{path}.pid")
+      sleep 2
+      File.write("#{path}.pid", Process.pid)
+      sleep 0.1 while File.exist?("#{path}.pid")
+    end
     if id.start_with?("busy")
-      sleep 0.02 while File.exist?(File.join(ENV["DONE"], "hold"))
+      sleep 0.02 while held?
       sleep rand(0.01..0.03)
     end
     File.write(path, "#{Time.now.to_f}\n", mode: "a")
@@ -32,7 +47,7 @@ end
 if $PROGRAM_NAME == __FILE__
   $stdout.sync = true
   $stdin.each_line(chomp: true) do |id|
-    id.start_with?("later") ? Job.perform_in(1, id) : Job.perform_async(id)
+    id.include?("later") ? Job.perform_in(1, id) : Job.perform_async(id)
     puts id
   rescue Redis::BaseError => e
     puts "failed: #{e.inspect}"
