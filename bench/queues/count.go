@@ -18,7 +18,7 @@ const lateAfter = 3 * time.Second
 // count is what has become of the acknowledged jobs of one library.
 type count struct {
 	jobs, late, twice int
-	parked            int // until Celery's visibility timeout
+	parked            int // The library keeps these jobs for a later recovery.
 	lost              []string
 	refused, restarts int
 	pauses            []time.Duration // one for each failure
@@ -40,12 +40,28 @@ func (d *drill) count(ctx context.Context, a *app) (count, error) {
 	if err != nil {
 		return count{}, err
 	}
-	return a.count(strings.Join(unacked, "\n"), d.failures)
+	started, err := d.do(ctx, d.dataAddr(d.master), a.db, "ZRANGE", "rq:wip:default", 0, -1).StringSlice()
+	if err != nil {
+		return count{}, err
+	}
+	return a.count(parkedJobs{strings.Join(unacked, "\n"), started}, d.failures)
 }
 
-// count reads the files of the jobs. unacked has the messages that Celery delivers again after its
-// visibility timeout of an hour.
-func (a *app) count(unacked string, failures []span) (count, error) {
+// parkedJobs are in the store, and a library runs them long after the drill has ended.
+type parkedJobs struct {
+	unacked string   // Celery delivers these messages again after its visibility timeout.
+	started []string // RQ's next cleanup enqueues those of these jobs that may be retried.
+}
+
+func (p parkedJobs) has(job string) bool {
+	if slices.Contains(p.started, job) {
+		return kindOf(job) == retriedKind
+	}
+	return strings.Contains(p.unacked, "'"+job+"'")
+}
+
+// count reads the files of the jobs.
+func (a *app) count(parked parkedJobs, failures []span) (count, error) {
 	c := count{jobs: len(a.enqueued), refused: a.refused, restarts: int(a.restarts.Load())}
 	var all []time.Time
 	overtaken := time.Now() // the first run of any younger job
@@ -54,10 +70,11 @@ func (a *app) count(unacked string, failures []span) (count, error) {
 		switch {
 		case err != nil:
 			return count{}, err
-		case len(runs) == 0 && !strings.Contains(unacked, "'"+name+"'"):
+		case len(runs) == 0 && !parked.has(name):
 			c.lost = append(c.lost, name)
 		case len(runs) == 0:
 			c.parked++
+		case kindOf(name) != plainKind: // it is meant to run later
 		case runs[0].Sub(overtaken) > lateAfter:
 			c.late++
 		case runs[0].Before(overtaken):

@@ -16,30 +16,36 @@ import (
 const (
 	// outage is how long a master stays frozen or cut off: longer than each library's timeout.
 	outage = 10 * time.Second
+	// overrun is how much longer than a timeout the fault timeout lasts.
+	overrun = 300 * time.Millisecond
 	// aftermath is how long jobs may still return after the last recovery.
 	aftermath = 15 * time.Second
 )
 
-// fault is a way to lose the master.
+// fault is a way to lose a server, or the workers.
 type fault struct{ name, title string }
 
 var (
 	kill    = fault{"kill", "kill -9"}
-	freeze  = fault{"freeze", "frozen"}
-	cut     = fault{"cut", "cut off with its producers"}
+	timeout = fault{"timeout", "frozen just beyond a timeout"}
+	freeze  = fault{"freeze", "frozen for 10 s"}
+	cut     = fault{"cut", "cut off for 10 s"}
 	restart = fault{"restart", "rolling restart"}
+	deploy  = fault{"deploy", "deploy"}
+
+	storeFaults = []fault{timeout, freeze, cut, restart, kill}
 )
 
 // cell is one store that meets one kind of fault again and again, while all libraries use it.
 type cell struct {
 	system system
 	fault  fault
-	trip   time.Duration
+	route  route
 	counts [len(libraries)]count // zero unless the drill has succeeded
 }
 
 func (c *cell) name() string {
-	return fmt.Sprintf("%s/%s/%dms", c.system.name, c.fault.name, c.trip.Milliseconds())
+	return c.system.name + "/" + c.route.name + "/" + c.fault.name
 }
 
 // drill is a cell while it runs.
@@ -54,12 +60,12 @@ type drill struct {
 type span struct{ from, to time.Time }
 
 func (c *cell) measure(ctx context.Context, o *options, dir string, rushing *sync.Mutex) error {
-	network, err := newNetwork(c.trip)
+	network, err := newNetwork()
 	if err != nil {
 		return err
 	}
 	defer network.close()
-	d := &drill{store: store{system: c.system, bin: o.Bin, dir: dir, network: network}, rushing: rushing}
+	d := &drill{store: store{system: c.system, route: c.route, bin: o.Bin, dir: dir, network: network}, rushing: rushing}
 	defer d.close()
 	if err := d.start(ctx); err != nil {
 		return err
@@ -72,16 +78,12 @@ func (c *cell) measure(ctx context.Context, o *options, dir string, rushing *syn
 		}
 	}()
 	for _, l := range libraries {
-		d.apps = append(d.apps, &app{library: l, dir: filepath.Join(dir, l.name), network: network})
+		d.apps = append(d.apps, &app{library: l, dir: filepath.Join(dir, l.name), store: &d.store})
 	}
 	if err := d.each(func(a *app) error { return a.start(ctx, cancel) }); err != nil {
 		return err
 	}
-	failures := o.otherFailures
-	if c.system == redeliver {
-		failures = o.failures
-	}
-	if err := d.run(ctx, c.fault, failures); err != nil {
+	if err := d.run(ctx, c.fault, o.strikes(c)); err != nil {
 		return fmt.Errorf("after %d failures: %w", len(d.failures), cmp.Or(context.Cause(ctx), err))
 	}
 	var counts [len(libraries)]count
@@ -98,11 +100,16 @@ func (d *drill) run(ctx context.Context, f fault, failures int) error {
 	if err := d.awaitRecovery(ctx); err != nil {
 		return err
 	}
+	var journal []byte // for tracing a lost job
 	for range failures {
 		if err := d.prepare(ctx, f); err != nil {
 			return err
 		}
 		struck := time.Now()
+		journal = fmt.Appendf(journal, "%s %s; the master is %s\n", struck.Format(time.RFC3339Nano), d.victim(f).ip(), d.master.ip())
+		if err := os.WriteFile(filepath.Join(d.dir, "faults.log"), journal, 0o600); err != nil {
+			return err
+		}
 		if err := d.strike(ctx, f); err != nil {
 			return err
 		}
@@ -142,11 +149,12 @@ func (d *drill) prepare(ctx context.Context, f fault) error {
 			}
 		}
 	}
-	d.rushing.Lock()
-	defer d.rushing.Unlock()
 	if err := d.each(func(a *app) error { return a.buildBacklog(ctx) }); err != nil {
 		return err
 	}
+	sleep(ctx, scheduleDelay)
+	d.rushing.Lock()
+	defer d.rushing.Unlock()
 	if err := d.awaitHealthy(ctx); err != nil {
 		return err
 	}
@@ -160,43 +168,86 @@ func (d *drill) prepare(ctx context.Context, f fault) error {
 	})
 }
 
-// strike lets the master meet a fault, and ends the fault.
+// victim returns the server that meets the next fault. HAProxy connects workers to all nodes, so
+// there every second fault strikes a follower.
+func (d *drill) victim(f fault) host {
+	alternates := d.route == viaHAProxy && f != restart
+	if alternates && len(d.failures)%2 == 1 {
+		return (d.master + 1) % servers
+	}
+	return d.master
+}
+
+// strike causes a fault, and ends it.
 func (d *drill) strike(ctx context.Context, f fault) error {
-	master := d.nodes[d.master]
+	victim := d.victim(f)
 	switch f {
 	case kill:
-		err := errors.Join(master.Kill(), d.awaitSuccessor(ctx))
+		err := d.nodes[victim].Kill()
+		if victim == d.master {
+			err = errors.Join(err, d.awaitSuccessor(ctx))
+		}
 		sleep(ctx, time.Second)
-		return errors.Join(err, d.startNode(d.master))
+		return errors.Join(err, d.startNode(victim))
+	case timeout:
+		timeouts := d.route.timeouts()
+		return d.freeze(ctx, victim, timeouts[len(d.failures)%len(timeouts)]+overrun)
 	case freeze:
-		err := master.Signal(syscall.SIGSTOP)
-		sleep(ctx, outage)
-		return errors.Join(err, master.Signal(syscall.SIGCONT))
+		return d.freeze(ctx, victim, outage)
 	case cut:
-		d.network.setCutOff(true, d.master, producerHost)
+		minority := []host{victim}
+		if d.route == viaSentinels {
+			minority = append(minority, producerHost)
+		}
+		d.network.setCutOff(true, minority...)
 		sleep(ctx, outage)
-		d.network.setCutOff(false, d.master, producerHost)
+		d.network.setCutOff(false, minority...)
 		return nil
+	case deploy:
+		return d.each(func(a *app) error { return a.deploy(ctx) })
 	}
-	return d.restart(ctx, d.master)
+	return d.restart(ctx, victim)
+}
+
+func (d *drill) freeze(ctx context.Context, h host, length time.Duration) error {
+	err := d.nodes[h].Signal(syscall.SIGSTOP)
+	sleep(ctx, length)
+	return errors.Join(err, d.nodes[h].Signal(syscall.SIGCONT))
 }
 
 // drain ends the producer, and waits until the workers have done all that they will do.
 func (d *drill) drain(ctx context.Context, a *app) error {
 	a.finished.Store(true)
 	sleep(ctx, aftermath)
-	err := poll(ctx, func() error {
-		select {
-		case <-a.produced:
-		default:
-			return fmt.Errorf("the producer of %s hangs", a.name)
+	// A job that is on its way between two keys is in neither, so one look is not enough.
+	const quiet = 4 * time.Second
+	lastBusy := time.Now()
+	return poll(ctx, func() error {
+		if err := d.checkIdle(ctx, a); err != nil {
+			lastBusy = time.Now()
+			return err
 		}
-		waiting, err := d.do(ctx, d.dataAddr(d.master), a.db, "LLEN", a.queue).Int()
-		if waiting > 0 {
-			return fmt.Errorf("%s leaves %d jobs in its queue", a.name, waiting)
+		if time.Since(lastBusy) < quiet {
+			return fmt.Errorf("%s does not stay idle", a.name)
 		}
-		return err
+		return nil
 	})
-	sleep(ctx, 2*time.Second) // for the jobs that were popped last
+}
+
+// checkIdle fails unless the producer has ended, and no job is queued or scheduled.
+func (d *drill) checkIdle(ctx context.Context, a *app) error {
+	select {
+	case <-a.produced:
+	default:
+		return fmt.Errorf("the producer of %s hangs", a.name)
+	}
+	exists := []any{"EXISTS", a.queue}
+	for _, key := range a.schedules {
+		exists = append(exists, key)
+	}
+	found, err := d.do(ctx, d.dataAddr(d.master), a.db, exists...).Int()
+	if found > 0 {
+		return fmt.Errorf("%s leaves jobs in one of %v", a.name, exists[1:])
+	}
 	return err
 }

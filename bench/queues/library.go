@@ -9,19 +9,28 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/raftcask/raftcask/internal/rig"
+	"github.com/raftcask/raftcask/internal/rig/checklist"
 )
 
 const (
 	// The programs and their protocol are those of tests/software/queues_test.go.
 	programs = "../tests/software/testdata"
-	manual   = "../docs/queues.md"
+
+	// rqWorker runs RQ's settings. RQ's scheduler ends at a broken connection, and by default its
+	// worker replaces it only after ten minutes, so that it would meet only the first failure.
+	rqWorker = `import os, runpy, rq.worker, rq_jobs
+rq.worker.DEFAULT_MAINTENANCE_TASK_INTERVAL = 3
+runpy.run_path(os.environ["SETTINGS"], run_name="__main__")`
+
+	// scheduleDelay is how far ahead the programs schedule a job.
+	scheduleDelay = time.Second
 
 	// stalledAfter is how long workers may leave jobs waiting before their supervisor restarts them.
 	stalledAfter = 30 * time.Second
@@ -36,54 +45,48 @@ type library struct {
 	backlog                   int64  // about a second of work
 	// trickle is the time between two jobs, except just before a failure. It keeps the load light.
 	trickle time.Duration
+	// schedules are the sorted sets in which scheduled jobs and retries wait.
+	schedules []string
+	// proxySettings is the file in testdata that connects the library through HAProxy.
+	proxySettings string
 }
 
 var libraries = [...]library{
 	{
-		name: "Sidekiq", queue: "queue:default", db: 1, processes: 1, connections: 10, backlog: 300, trickle: 100 * time.Millisecond,
+		name: "Sidekiq", queue: "queue:default", db: 1, processes: 1, connections: 10, backlog: 160, trickle: 400 * time.Millisecond,
 		worker: "sidekiq --require ./sidekiq_jobs.rb --concurrency 10", producer: "ruby sidekiq_jobs.rb",
-		version: "ruby -rsidekiq/version -e 'puts Sidekiq::VERSION'",
+		version:   "ruby -rsidekiq/version -e 'puts Sidekiq::VERSION'",
+		schedules: []string{"schedule", "retry"}, proxySettings: "sidekiq.rb",
 	},
 	{
-		name: "Celery", queue: "celery", db: 2, processes: 1, connections: 1, backlog: 80, trickle: 250 * time.Millisecond,
+		name: "Celery", queue: "celery", db: 2, processes: 1, connections: 1, backlog: 32, trickle: time.Second,
 		worker: "/usr/bin/python3 -m celery --app celery_jobs worker --concurrency 2", producer: "/usr/bin/python3 celery_jobs.py",
-		version: "/usr/bin/python3 -c 'import celery; print(celery.__version__)'",
+		version:       "/usr/bin/python3 -c 'import celery; print(celery.__version__)'",
+		proxySettings: "celery.py",
 	},
 	{
-		name: "RQ", queue: "rq:queue:default", db: 4, processes: 2, connections: 2, backlog: 12, trickle: time.Second,
-		worker: `/usr/bin/python3 "$SETTINGS"`, producer: "/usr/bin/python3 rq_jobs.py",
-		version: "/usr/bin/python3 -c 'import rq; print(rq.VERSION)'",
+		name: "RQ", queue: "rq:queue:default", db: 4, processes: 2, connections: 2, backlog: 6, trickle: 4 * time.Second,
+		worker: "/usr/bin/python3 -c '" + rqWorker + "'", producer: "/usr/bin/python3 rq_jobs.py",
+		version:   "/usr/bin/python3 -c 'import rq; print(rq.VERSION)'",
+		schedules: []string{"rq:scheduled:default"}, proxySettings: "rq.py",
 	},
 }
 
-// secureSettings matches the statement of the manual's code that has TLS and the login.
-var secureSettings = regexp.MustCompile(`(?ms)^secure = \{.*?\}$`)
-
-// settings returns the code that the manual has for the library, without TLS and a login.
-func (l library) settings() ([]byte, error) {
-	page, err := os.ReadFile(manual)
-	if err != nil {
-		return nil, err
-	}
-	block := regexp.MustCompile("(?s)\n### " + l.name + " .*?```\\w+\n(.*?)```").FindSubmatch(page)
-	if block == nil {
-		return nil, fmt.Errorf("%s has no settings for %s", manual, l.name)
-	}
-	return secureSettings.ReplaceAll(block[1], []byte("secure = {}")), nil
-}
+func (l library) user() string { return strings.ToLower(l.name) }
 
 // app is the producer and the supervised workers of one library on one store.
 type app struct {
 	library
 	dir     string // each job that runs writes a file here
-	network *network
+	store   *store
 	running sync.WaitGroup
+	started bool // It is set once awaitNewJob has seen a job.
 
 	asked, newest atomic.Int64 // the last job that the producer has got, and has acknowledged
 	rushUntil     atomic.Int64 // the producer does not pause before this job
 	busy          atomic.Bool  // tells the producer to add up to one backlog a second
 	finished      atomic.Bool  // tells the producer to end
-	stalls        atomic.Int64 // each increment restarts the workers
+	generation    atomic.Int64 // each increment restarts the workers
 	restarts      atomic.Int64
 
 	produced chan struct{} // closed when produce has returned; until then, it owns what follows
@@ -91,13 +94,25 @@ type app struct {
 	refused  int
 }
 
-func jobName(n int64) string { return fmt.Sprint("busy", n) }
+// The name of a job is its kind and its number.
+const (
+	plainKind     = "busy"
+	scheduledKind = "busy-later"
+	retriedKind   = "busy-retry"
+)
+
+func jobName(n int64) string {
+	kinds := [...]string{retriedKind, plainKind, scheduledKind, plainKind}
+	return fmt.Sprint(kinds[n%int64(len(kinds))], n)
+}
+
+func kindOf(job string) string { return strings.TrimRight(job, "0123456789") }
 
 // start runs the programs until ctx ends, and passes their errors to fail. The caller must wait for
 // running.
 func (a *app) start(ctx context.Context, fail func(error)) error {
-	settings, err := a.settings()
-	if err := errors.Join(err, os.Mkdir(a.dir, 0o700), os.WriteFile(a.dir+".settings", settings, 0o600)); err != nil {
+	settings, err := a.store.route.settings(a.library)
+	if err := errors.Join(err, os.Mkdir(a.dir, 0o700), os.WriteFile(a.dir+".settings", []byte(settings), 0o600)); err != nil {
 		return err
 	}
 	a.produced = make(chan struct{})
@@ -114,9 +129,13 @@ func (a *app) start(ctx context.Context, fail func(error)) error {
 }
 
 func (a *app) command(h host, line string) *exec.Cmd {
-	cmd := a.network.command(h, "sh", "-c", "exec "+line+` 2>> "$DONE.log"`)
+	cmd := a.store.network.command(h, "sh", "-c", "exec "+line+` 2>> "$DONE.log"`)
 	cmd.Dir = programs
-	cmd.Env = append(os.Environ(), "SETTINGS="+a.dir+".settings", "DONE="+a.dir, "NODE=", "PYTHONPATH=.", "PYTHONDONTWRITEBYTECODE=1")
+	cmd.Env = append(os.Environ(), "SETTINGS="+a.dir+".settings", "DONE="+a.dir, "PYTHONPATH=.", "PYTHONDONTWRITEBYTECODE=1",
+		"NODE=rediss://"+a.user()+":"+checklist.Password+"@"+proxyHost.addr(sentinelPort),
+		"NODE_QUERY=?ssl_cert_reqs=required&ssl_ca_certs="+a.store.files.CA,
+		"REDIS_PASSWORD="+checklist.Password, "REDIS_CA="+a.store.files.CA,
+		"SSL_CERT_FILE="+os.DevNull) // or redis-py parses all public authorities for each connection
 	return cmd
 }
 
@@ -162,16 +181,16 @@ func (a *app) pace() {
 	}
 }
 
-// supervise runs a worker, and starts it again when it has exited or stalled.
+// supervise runs a worker, and starts it again when it has exited or generation has risen.
 func (a *app) supervise(ctx context.Context) error {
 	for ctx.Err() == nil {
 		p, err := rig.StartLogged(a.command(workerHost, a.worker), a.dir+".log")
 		if err != nil {
 			return err
 		}
-		for stalls := a.stalls.Load(); p.Running() && ctx.Err() == nil; sleep(ctx, time.Second/4) {
-			if a.stalls.Load() != stalls {
-				_ = p.Stop(10 * time.Second) // it is killed if it does not stop
+		for generation := a.generation.Load(); p.Running() && ctx.Err() == nil; sleep(ctx, 50*time.Millisecond) {
+			if a.generation.Load() != generation {
+				_ = p.Stop(stalledAfter) // it is killed if it does not stop
 			}
 		}
 		sleep(ctx, time.Second/2)                                // a child may still run a job
@@ -179,6 +198,18 @@ func (a *app) supervise(ctx context.Context) error {
 		a.restarts.Add(1)
 	}
 	return ctx.Err()
+}
+
+// deploy stops all workers with SIGTERM, and returns when their successors are starting.
+func (a *app) deploy(ctx context.Context) error {
+	want := a.restarts.Load() + int64(a.processes)
+	a.generation.Add(1)
+	return poll(ctx, func() error {
+		if a.restarts.Load() < want {
+			return fmt.Errorf("a worker of %s does not stop", a.name)
+		}
+		return nil
+	})
 }
 
 func (a *app) hasRun(n int64) bool {
@@ -190,9 +221,11 @@ func (a *app) hasRun(n int64) bool {
 // older jobs finish, and restarts workers that have stalled.
 func (a *app) awaitNewJob(ctx context.Context) error {
 	first, began, restarted := a.asked.Load()+1, time.Now(), false
+	a.rushUntil.Store(first + 1) // one of two jobs is plain
 	for ; ctx.Err() == nil; sleep(ctx, time.Second/4) {
 		for n := first; n <= a.newest.Load(); n++ {
 			if a.hasRun(n) {
+				a.started = true
 				return nil
 			}
 		}
@@ -204,9 +237,8 @@ func (a *app) awaitNewJob(ctx context.Context) error {
 		if idle > stepTimeout {
 			return fmt.Errorf("%s has run no job for %v", a.name, stepTimeout)
 		}
-		started := a.hasRun(1)
-		if idle > stalledAfter && started && !restarted {
-			a.stalls.Add(1)
+		if idle > stalledAfter && a.started && !restarted {
+			a.generation.Add(1)
 			restarted = true
 		}
 	}

@@ -1,20 +1,25 @@
 // Command queues counts the jobs that Sidekiq, Celery and RQ lose, delay and repeat when the master
-// fails, and measures what --redeliver costs.
+// fails or their workers are deployed, and measures what a job costs. All clusters follow the
+// production checklist.
 //
-//	make bench-queues                                               # from the root of the repository
-//	make bench-queues ONLY='redeliver/kill' QUEUES='-failures 25'   # some parts, for longer
+//	make bench-queues             # from the root of the repository
+//	make bench-queues ONLY=cost
+//	make bench-queues ONLY=haproxy/kill QUEUES='-failures 25'
 //
 // The parts are:
 //
-//	cost                  rate and processor time of a push and a pop (plain.go)
+//	cost                  processor time of jobs and of other scripts (cost.go)
 //	return                how many jobs return after a kill, and when (plain.go)
-//	SYSTEM/FAULT/TRIP     the real libraries (drill.go); these parts need root
+//	SYSTEM/ROUTE/FAULT    the real libraries (drill.go); these parts need root
 //
-// SYSTEM is redeliver, plain or redis. FAULT is kill, freeze, cut or restart. TRIP is 0ms or 2ms.
-// cost runs alone. The other parts mostly wait, and run side by side.
+// SYSTEM is redeliver, plain or redis. ROUTE is sentinels, or for redeliver also haproxy. FAULT is
+// kill, timeout, freeze, cut, restart or deploy. cost runs alone. The other parts mostly wait, and
+// run side by side.
 //
-// The result is written to bench/results/queues.md, also after Ctrl-C. A part that breaks is named
-// there and keeps its logs. So does a part that loses a job despite --redeliver.
+// The result is written to bench/results/queues.md, also after Ctrl-C. That page has one half for
+// cost and one for the other parts, and a run replaces only a half that it measures. A part that
+// breaks is named there and keeps its logs. So does a part in which a failure of the store loses a
+// job despite --redeliver.
 package main
 
 import (
@@ -25,6 +30,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -35,11 +41,8 @@ import (
 	"github.com/raftcask/raftcask/bench/internal/program"
 )
 
-const (
-	patterns = "queue:*,celery*,rq:queue:*"
-	// stepTimeout is how long a part waits for anything before it counts as broken.
-	stepTimeout = 90 * time.Second
-)
+// stepTimeout is how long a part waits for anything before it counts as broken.
+const stepTimeout = 2 * time.Minute
 
 type system struct{ name, title string }
 
@@ -50,22 +53,14 @@ var (
 	sentinel  = system{"redis", "Redis"}
 
 	drillSystems = []system{redeliver, plain, sentinel}
-	faults       = []fault{kill, freeze, cut, restart}
 )
-
-func (s system) flags() []string {
-	if s == redeliver {
-		return []string{"--redeliver", patterns}
-	}
-	return nil
-}
 
 type options struct {
 	program.Subject
-	before                  string
-	only                    regexp.Regexp
-	failures, otherFailures int
-	rounds, parallel, port  int
+	before                           string
+	only                             regexp.Regexp
+	failures, otherFailures, deploys int
+	rounds, parallel, port           int
 }
 
 func main() {
@@ -76,20 +71,21 @@ func main() {
 func parse(args []string, stderr io.Writer) (*options, error) {
 	o := new(options)
 	f := o.Flags("queues", "5 GiB", stderr)
-	f.StringVar(&o.before, "before", "../bin/raftcask-0.9", "the earlier release, for the part cost")
-	f.TextVar(&o.only, "only", regexp.MustCompile(""), "a `regexp` for the parts: cost, return, or such as redeliver/kill/2ms")
-	f.IntVar(&o.failures, "failures", 7, "failures in each part with --redeliver")
-	f.IntVar(&o.otherFailures, "other-failures", 3, "failures in each part without --redeliver, or with Redis")
-	f.IntVar(&o.rounds, "rounds", 25, "rounds of the part cost")
-	f.IntVar(&o.parallel, "parallel", 3, "how many parts run side by side")
+	f.StringVar(&o.before, "before", "../bin/raftcask-0.10", "the earlier release, for the part cost")
+	f.TextVar(&o.only, "only", regexp.MustCompile(""), "a `regexp` for the parts: cost, return, or such as redeliver/haproxy/kill")
+	f.IntVar(&o.failures, "failures", 6, "failures in each part with --redeliver")
+	f.IntVar(&o.otherFailures, "other-failures", 2, "failures in each part without --redeliver, or with Redis")
+	f.IntVar(&o.deploys, "deploys", 8, "deploys in each part that has them")
+	f.IntVar(&o.rounds, "rounds", 14, "rounds of the part cost on each set of clusters")
+	f.IntVar(&o.parallel, "parallel", 5, "how many parts run side by side")
 	f.IntVar(&o.port, "port", 19379, "the first of the ports that cost and return take")
 	err := f.Parse(args)
 	if err != nil {
 		return nil, err
 	}
-	if f.NArg() > 0 || min(o.failures, o.otherFailures, o.rounds, o.parallel) < 1 {
+	if f.NArg() > 0 || min(o.failures, o.otherFailures, o.deploys, o.rounds, o.parallel) < 1 {
 		err = errors.New("no arguments are taken, and all counts must be positive")
-	} else if len(o.cells()) == 0 && !o.only.MatchString("cost") && !o.only.MatchString("return") {
+	} else if !o.measuresFailures() && !o.only.MatchString("cost") {
 		err = errors.New("-only matches no part")
 	}
 	if err != nil {
@@ -100,16 +96,29 @@ func parse(args []string, stderr io.Writer) (*options, error) {
 
 // cells returns the chosen cells. The systems alternate, so that they meet the same conditions.
 func (o *options) cells() (cells []*cell) {
-	for _, f := range faults {
-		for _, trip := range []time.Duration{0, 2 * time.Millisecond} {
-			for _, s := range drillSystems {
-				if c := (&cell{system: s, fault: f, trip: trip}); o.only.MatchString(c.name()) {
-					cells = append(cells, c)
-				}
-			}
+	for _, f := range append([]fault{deploy}, storeFaults...) {
+		cells = append(cells,
+			&cell{system: redeliver, route: viaSentinels, fault: f},
+			&cell{system: redeliver, route: viaHAProxy, fault: f})
+		if f != deploy {
+			cells = append(cells, &cell{system: plain, route: viaSentinels, fault: f})
 		}
+		cells = append(cells, &cell{system: sentinel, route: viaSentinels, fault: f})
 	}
-	return cells
+	return slices.DeleteFunc(cells, func(c *cell) bool { return !o.only.MatchString(c.name()) })
+}
+
+func (o *options) measuresFailures() bool { return len(o.cells()) > 0 || o.only.MatchString("return") }
+
+// strikes returns how often a cell meets its fault.
+func (o *options) strikes(c *cell) int {
+	switch {
+	case c.fault == deploy:
+		return o.deploys
+	case c.system == redeliver:
+		return o.failures
+	}
+	return o.otherFailures
 }
 
 // measure is the whole benchmark, top to bottom.
@@ -117,6 +126,7 @@ func measure(ctx context.Context, o *options, stdout io.Writer) (err error) {
 	if o.Dir, err = filepath.Abs(o.Dir); err != nil {
 		return err
 	}
+	earlier, _ := os.ReadFile(o.Out) // a first run has none
 	r := newReport(ctx, o)
 	r.runPart(ctx, "cost", stdout, func(dir string) (err error) {
 		r.costs, err = measureCosts(ctx, o, dir)
@@ -138,7 +148,7 @@ func measure(ctx context.Context, o *options, stdout io.Writer) (err error) {
 	for _, c := range r.cells {
 		start(c.name(), func(dir string) error { return errors.Join(c.measure(ctx, o, dir, &rushing), c.brokenPromise()) })
 	}
-	return errors.Join(parts.Wait(), o.Report(stdout, r.markdown()), errors.Join(r.failed...), ctx.Err())
+	return errors.Join(parts.Wait(), o.Report(stdout, r.markdown(string(earlier))), errors.Join(r.failed...), ctx.Err())
 }
 
 // runPart gives a chosen part a directory. If the part fails, runPart notes the error, and keeps the
@@ -166,10 +176,13 @@ func (r *report) runPart(ctx context.Context, name string, stdout io.Writer, wor
 	}
 }
 
-// brokenPromise names the jobs that were lost despite --redeliver.
+// brokenPromise names the jobs that failures of the store have lost despite --redeliver.
 func (c *cell) brokenPromise() (err error) {
+	if c.system != redeliver || c.fault == deploy {
+		return nil
+	}
 	for i, count := range c.counts {
-		if c.system == redeliver && len(count.lost) > 0 {
+		if len(count.lost) > 0 {
 			err = errors.Join(err, fmt.Errorf("%s has lost %v", libraries[i].name, count.lost))
 		}
 	}

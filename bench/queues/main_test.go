@@ -13,21 +13,28 @@ import (
 
 func TestJobsAreCountedAsLostLateOrRepeated(t *testing.T) {
 	start := time.Unix(100, 0)
-	a := &app{dir: t.TempDir(), enqueued: []string{"busy1", "busy12", "late", "once", "twice", "paused"}}
-	for name, runs := range map[string]string{"once": "101.0\n", "twice": "102.0\n107.5\n", "late": "140.0\n", "paused": "150.0\n"} {
+	a := &app{dir: t.TempDir(), enqueued: strings.Fields("busy1 busy12 busy-retry13 busy-later14 busy15 busy16 busy17 busy18")}
+	for name, runs := range map[string]string{
+		"busy-later14": "139.0\n", // scheduled, and so not late
+		"busy15":       "140.0\n", // late
+		"busy16":       "101.0\n",
+		"busy17":       "102.0\n107.5\n",
+		"busy18":       "150.0\n", // after a pause of all jobs
+	} {
 		if err := os.WriteFile(filepath.Join(a.dir, name), []byte(runs), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	got, err := a.count(`"argsrepr": "['busy12']"`, []span{{start, start.Add(10 * time.Second)}})
-	want := count{jobs: 6, lost: []string{"busy1"}, late: 1, parked: 1, twice: 1, pauses: []time.Duration{5500 * time.Millisecond}}
+	parked := parkedJobs{unacked: `"argsrepr": "['busy12']"`, started: []string{"busy1", "busy-retry13"}}
+	got, err := a.count(parked, []span{{start, start.Add(10 * time.Second)}})
+	want := count{jobs: 8, lost: []string{"busy1"}, late: 1, parked: 2, twice: 1, pauses: []time.Duration{5500 * time.Millisecond}}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v: %v", got, want, err)
 	}
 }
 
 func TestBrokenPartLeavesTheOtherResults(t *testing.T) {
-	o, err := parse([]string{"-dir", t.TempDir(), "-only", "kill/0ms"}, io.Discard)
+	o, err := parse([]string{"-dir", t.TempDir(), "-only", "sentinels/kill"}, io.Discard)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,23 +43,57 @@ func TestBrokenPartLeavesTheOtherResults(t *testing.T) {
 	r.runPart(t.Context(), r.cells[1].name(), io.Discard, func(string) error { return errors.New("no master") })
 	r.cells[2].counts[0] = count{twice: 1, pauses: make([]time.Duration, 2)}
 	for _, want := range []string{
-		"**Failed:** plain/kill/0ms: no master",
+		"**Failed:** plain/sentinels/kill: no master",
 		"| **0** in 50 failures | 0 in 50: met |",
 		"| **1.20** | 1: missed |",
 		"| Sidekiq | kill -9 | ran twice | 0.50 | 12.00 |",
 	} {
-		if text := r.markdown(); !strings.Contains(text, want) {
+		if text := r.markdown(""); !strings.Contains(text, want) {
 			t.Errorf("%q is not in\n%s", want, text)
+		}
+	}
+}
+
+func TestDeploysAreCountedApartFromFailuresOfTheStore(t *testing.T) {
+	o, err := parse([]string{"-only", "haproxy/(deploy|kill)"}, io.Discard)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := &report{options: o, cells: o.cells()}
+	r.cells[0].counts[2] = count{jobs: 90, lost: []string{"busy1"}, pauses: make([]time.Duration, 10)}
+	r.cells[1].counts[2] = count{pauses: make([]time.Duration, 45)}
+	for _, want := range []string{"| **0** in 45 failures | 0 in 50: too few failures |", "| RQ | HAProxy | with `--redeliver` | 10 | 90 | **1** |"} {
+		if text := r.markdown(""); !strings.Contains(text, want) {
+			t.Errorf("%q is not in\n%s", want, text)
+		}
+	}
+}
+
+func TestRunKeepsTheHalfOfThePageThatItDoesNotMeasure(t *testing.T) {
+	for only, kept := range map[string]string{"cost": "OLD failures", "kill": "OLD costs"} {
+		o, err := parse([]string{"-only", only}, io.Discard)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text := (&report{options: o}).markdown("OLD failures" + costHeading + "OLD costs")
+		if !strings.Contains(text, kept) || strings.Count(text, "OLD") != 1 {
+			t.Errorf("-only %s must keep just %q:\n%s", only, kept, text)
 		}
 	}
 }
 
 func TestManualNamesTheServersOfTheNetwork(t *testing.T) {
 	t.Chdir("..")
+	if _, err := printedUsers(); err != nil {
+		t.Error(err)
+	}
+	if config, err := proxyConfig(); !strings.Contains(config, "bind "+proxyHost.addr(sentinelPort)) {
+		t.Errorf("HAProxy does not listen on its host: %v\n%s", err, config)
+	}
 	for _, l := range libraries {
-		code, err := l.settings()
-		for _, want := range []string{host(0).ip(), sentinelPort, "mymaster", "secure = {}\nnodes = "} {
-			if !strings.Contains(string(code), want) {
+		code, err := viaSentinels.settings(l)
+		for _, want := range []string{host(0).ip(), sentinelPort, "mymaster", "REDIS_CA", "REDIS_PASSWORD"} {
+			if !strings.Contains(code, want) {
 				t.Errorf("the settings for %s lack %s: %v", l.name, want, err)
 			}
 		}

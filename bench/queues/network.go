@@ -23,8 +23,11 @@ const (
 	servers           = 3
 	producerHost host = 3
 	workerHost   host = 4
-	hosts             = 5
+	proxyHost    host = 5
+	hosts             = 6
 
+	// trip is the round trip between two servers.
+	trip = 2 * time.Millisecond
 	// delayedPackets is how many packets of a server may be on their way. Then the server waits.
 	delayedPackets = 4096
 	ownNamespace   = "/proc/thread-self/ns/net"
@@ -39,14 +42,13 @@ func (h host) addr(port string) string { return net.JoinHostPort(h.ip(), port) }
 // packet leaves it. The proxies of testbed do not fit here: a proxy would acknowledge a job that
 // has not reached its worker, and a Sentinel names one address to both replicas and clients.
 type network struct {
-	trip                time.Duration // between two servers
 	namespaces, devices [hosts]*os.File
 	cutOff              [hosts]atomic.Bool // such hosts reach only each other
 	running             sync.WaitGroup
 }
 
-func newNetwork(trip time.Duration) (*network, error) {
-	n := &network{trip: trip}
+func newNetwork() (*network, error) {
+	n := new(network)
 	for h := range host(hosts) {
 		if err := n.add(h); err != nil {
 			n.close()
@@ -164,8 +166,8 @@ func (n *network) carry(from host) {
 		if version != 4 || to < 0 || to >= hosts {
 			continue
 		}
-		if n.trip > 0 && from < servers && to < servers {
-			delayed <- packet{time.Now().Add(n.trip / 2), to, slices.Clone(buf[:size])}
+		if from < servers && to < servers {
+			delayed <- packet{time.Now().Add(trip / 2), to, slices.Clone(buf[:size])}
 		} else {
 			n.deliver(from, to, buf[:size])
 		}

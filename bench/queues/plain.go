@@ -5,28 +5,29 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
-// The parts in this file use plain clients: a library would add its own retries and processor time.
+// The parts cost and return use plain clients: a library would add its retries and processor time.
 const (
 	plainClients = 16
 	jobBytes     = 300
 	plainQueue   = "queue:default"
-	roundLength  = time.Second
 )
 
 // startPlain starts a system on loopback, and waits until it can hold lists.
 func startPlain(ctx context.Context, o *options, s system, dir string, port int) (*testbed.Cluster, error) {
-	setup := testbed.Options{Bin: o.Bin, Dir: filepath.Join(dir, s.name), Port: port, Flags: s.flags()}
+	setup := testbed.Options{
+		Bin: o.Bin, Dir: filepath.Join(dir, s.name), Port: port, WithoutRedelivery: s == plain,
+		Secured: true, Prefixes: []string{"queue:", "schedule", "limit"},
+	}
 	switch s {
 	case before:
 		setup.Bin = o.before
@@ -48,7 +49,11 @@ func startPlain(ctx context.Context, o *options, s system, dir string, port int)
 
 // dialPlain returns a client with one connection, which repeats no command.
 func dialPlain(n *testbed.Node) *redis.Client {
-	return redis.NewClient(&redis.Options{Addr: n.RespAddr, PoolSize: 1, MaxRetries: -1, ReadTimeout: stepTimeout})
+	e := n.Endpoint()
+	return redis.NewClient(&redis.Options{
+		Addr: e.Addr, TLSConfig: e.TLS, Username: e.User, Password: e.Password,
+		PoolSize: 1, MaxRetries: -1, ReadTimeout: stepTimeout,
+	})
 }
 
 // onAllClients runs work on plainClients connections to a node.
@@ -63,71 +68,12 @@ func onAllClients(n *testbed.Node, work func(*redis.Client) error) error {
 	return all.Wait()
 }
 
-// cost has one value for each round of a system.
-type cost struct{ rates, micros []float64 }
-
-var costSystems = []system{redeliver, plain, before, sentinel}
-
-// measureCosts lets the systems take turns, after a round that warms them up.
-func measureCosts(ctx context.Context, o *options, dir string) (map[system]cost, error) {
-	var clusters []*testbed.Cluster
-	defer func() {
-		for _, c := range clusters {
-			c.Close()
-		}
-	}()
-	for i, s := range costSystems {
-		c, err := startPlain(ctx, o, s, dir, o.port+i*testbed.Ports)
-		if err != nil {
-			return nil, err
-		}
-		clusters = append(clusters, c)
-	}
-	costs := map[system]cost{}
-	for round := range o.rounds + 1 {
-		for i := range clusters {
-			if round%2 == 1 { // so that no system always follows the same other one
-				i = len(clusters) - 1 - i
-			}
-			s := costSystems[i]
-			rate, micros, err := costRound(ctx, clusters[i])
-			if err != nil {
-				return nil, fmt.Errorf("%s: %w", s.name, err)
-			}
-			if round > 0 {
-				costs[s] = cost{append(costs[s].rates, rate), append(costs[s].micros, micros)}
-			}
-		}
-	}
-	return costs, nil
+// plainJob returns a job of jobBytes in Sidekiq's format.
+func plainJob(n int64) string {
+	head := fmt.Sprintf(`{"retry":true,"queue":"default","class":"Job","jid":"%024x","args":["`, n)
+	const tail = `"]}`
+	return head + strings.Repeat("x", jobBytes-len(head)-len(tail)) + tail
 }
-
-// costRound returns the jobs per second, and the processor time of all servers for one job.
-func costRound(ctx context.Context, c *testbed.Cluster) (rate, micros float64, err error) {
-	if err := c.AwaitReady(ctx); err != nil {
-		return 0, 0, err
-	}
-	used := func() (sum time.Duration) {
-		for _, n := range c.Nodes {
-			sum += machine.ProcessorTime(n.PID())
-		}
-		return sum
-	}
-	var jobs atomic.Int64
-	began, usedBefore := time.Now(), used()
-	err = onAllClients(c.Leader, func(client *redis.Client) (err error) {
-		for err == nil && time.Since(began) < roundLength {
-			err = errors.Join(
-				client.LPush(ctx, plainQueue, plainJob(jobs.Add(1))).Err(),
-				client.BRPop(ctx, time.Second, plainQueue).Err())
-		}
-		return err
-	})
-	done := float64(jobs.Load())
-	return done / time.Since(began).Seconds(), float64((used() - usedBefore).Microseconds()) / done, err
-}
-
-func plainJob(n int64) string { return fmt.Sprintf("%0*d", jobBytes, n) }
 
 // returns is what has become of the jobs that were being popped when their node was killed.
 type returns struct {

@@ -2,8 +2,10 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,7 +15,9 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 	"github.com/raftcask/raftcask/internal/rig"
+	"github.com/raftcask/raftcask/internal/rig/checklist"
 )
 
 const (
@@ -21,22 +25,39 @@ const (
 	sentinelPort = "7379"
 	redisPort    = "6379"
 
-	sentinelConfig = `port ` + sentinelPort + `
-protected-mode no
+	sentinelConfig = `tls-port ` + sentinelPort + `
 sentinel monitor mymaster 10.0.0.1 ` + redisPort + ` 2
+sentinel auth-pass mymaster ` + checklist.AdminPassword + `
 sentinel down-after-milliseconds mymaster 3000
 sentinel failover-timeout mymaster 6000
 `
-	redisConfig = `protected-mode no
+	redisConfig = `tls-port ` + redisPort + `
+masterauth ` + checklist.AdminPassword + `
 appendonly yes
 save ""
 repl-diskless-sync-delay 0
 `
+	// securityConfig is for Redis and its Sentinels.
+	securityConfig = `port 0
+tls-cert-file %q
+tls-key-file %q
+tls-ca-cert-file %q
+tls-auth-clients no
+tls-replication yes
+requirepass ` + checklist.AdminPassword + "\n"
+
+	// proxyRise is how long HAProxy needs to use a node again: two health checks.
+	proxyRise = 2 * time.Second
 )
 
-// store is three nodes of raftcask, or three Redis servers with a Sentinel beside each.
+// store is three nodes of raftcask, or three Redis servers with a Sentinel beside each. Both have
+// TLS, and the manual's user for each library.
 type store struct {
 	system           system
+	route            route
+	files            *checklist.Files
+	users            []string
+	proxy            *rig.Process
 	bin, dir         string
 	network          *network
 	nodes, sentinels [servers]*rig.Process
@@ -44,7 +65,15 @@ type store struct {
 }
 
 // start launches the servers. The caller must call close, also after an error.
-func (s *store) start(ctx context.Context) error {
+func (s *store) start(ctx context.Context) (err error) {
+	s.files, err = checklist.Write(s.dir, host(0).ip(), host(1).ip(), host(2).ip(), proxyHost.ip())
+	if err != nil {
+		return err
+	}
+	s.users, err = printedUsers()
+	if err != nil {
+		return err
+	}
 	for h := range host(servers) {
 		if err := os.MkdirAll(s.path(h, ""), 0o700); err != nil {
 			return err
@@ -58,11 +87,52 @@ func (s *store) start(ctx context.Context) error {
 			return err
 		}
 	}
-	return s.awaitHealthy(ctx)
+	if err := s.awaitHealthy(ctx); err != nil {
+		return err
+	}
+	if s.system == sentinel {
+		return nil
+	}
+	if err := s.createUsers(ctx); err != nil {
+		return err
+	}
+	if s.route == viaHAProxy {
+		return s.startProxy(ctx)
+	}
+	return nil
+}
+
+func (s *store) createUsers(ctx context.Context) error {
+	for _, user := range s.users {
+		args := []any{"ACL", "SETUSER"}
+		for word := range strings.FieldsSeq(user) {
+			args = append(args, word)
+		}
+		if err := poll(ctx, func() error { return s.do(ctx, s.dataAddr(s.master), 0, args...).Err() }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *store) startProxy(ctx context.Context) error {
+	config, err := proxyConfig()
+	if err != nil {
+		return err
+	}
+	path := s.path(proxyHost, ".conf")
+	if err := os.WriteFile(path, []byte(config), 0o600); err != nil {
+		return err
+	}
+	s.proxy, err = rig.StartLogged(s.network.command(proxyHost, "haproxy", "-n", "1000", "-f", path), s.path(proxyHost, ".log"))
+	if err != nil {
+		return err
+	}
+	return s.proxy.Await(ctx, stepTimeout, func() error { return s.do(ctx, s.dataAddr(proxyHost), 0, "PING").Err() })
 }
 
 func (s *store) close() {
-	for _, p := range slices.Concat(s.nodes[:], s.sentinels[:]) {
+	for _, p := range append(slices.Concat(s.nodes[:], s.sentinels[:]), s.proxy) {
 		if p != nil {
 			_ = p.Kill() // it is a child of this process
 		}
@@ -74,13 +144,19 @@ func (s *store) path(h host, suffix string) string { return filepath.Join(s.dir,
 // prepareRedis writes the configuration of a Redis, in which the Sentinels later record its role,
 // and starts its Sentinel.
 func (s *store) prepareRedis(h host) error {
-	config := redisConfig
+	security := fmt.Sprintf(securityConfig, s.files.Cert, s.files.Key, s.files.CA)
+	config := security + redisConfig
+	ofSentinel := security + sentinelConfig
+	for i, l := range libraries {
+		config += "user " + s.users[i] + "\n"
+		ofSentinel += "user " + l.user() + " on >" + checklist.Password + " +@all\n"
+	}
 	if h > 0 {
 		config += "replicaof 10.0.0.1 " + redisPort + "\n"
 	}
 	err := errors.Join(
 		os.WriteFile(s.path(h, ".conf"), []byte(config), 0o600),
-		os.WriteFile(s.path(h, "-sentinel.conf"), []byte(sentinelConfig), 0o600))
+		os.WriteFile(s.path(h, "-sentinel.conf"), []byte(ofSentinel), 0o600))
 	if err != nil {
 		return err
 	}
@@ -92,11 +168,14 @@ func (s *store) prepareRedis(h host) error {
 func (s *store) startNode(h host) (err error) {
 	args := []string{"redis-server", s.path(h, ".conf"), "--dir", s.path(h, "")}
 	if s.system != sentinel {
-		args = append([]string{
-			s.bin, "serve", "--insecure", "--id", fmt.Sprint("n", h+1), "--data", s.path(h, ""),
-			"--resp-addr", h.ip(), "--peer-addr", h.ip(), "--gossip-addr", h.ip(),
+		args = slices.Concat([]string{
+			s.bin, "serve", "--id", fmt.Sprint("n", h+1), "--data", s.path(h, ""),
+			"--resp-addr", h.ip(), "--http-addr", h.ip(), "--peer-addr", h.ip(), "--gossip-addr", h.ip(),
 			"--join", "10.0.0.1,10.0.0.2,10.0.0.3", "--bootstrap-expect", "3",
-		}, s.system.flags()...)
+		}, s.files.Flags(h.addr("26379")))
+	}
+	if s.system == plain {
+		args = testbed.DropRedelivery(args)
 	}
 	cmd := s.network.command(h, args...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // it may be frozen
@@ -112,7 +191,11 @@ func (s *store) restart(ctx context.Context, h host) error {
 	if err := s.startNode(h); err != nil {
 		return err
 	}
-	return s.awaitHealthy(ctx)
+	err := s.awaitHealthy(ctx)
+	if s.route == viaHAProxy {
+		sleep(ctx, proxyRise)
+	}
+	return err
 }
 
 // awaitSuccessor waits until a Sentinel names a new master.
@@ -179,13 +262,22 @@ func (s *store) dataAddr(h host) string {
 	return h.addr(sentinelPort)
 }
 
-// do sends one command on a new connection.
+// do sends one command on a new connection, as the operator.
 func (s *store) do(ctx context.Context, addr string, db int, args ...any) *redis.Cmd {
 	client := redis.NewClient(&redis.Options{
-		Addr: addr, DB: db, Dialer: s.network.dial, Protocol: 2, DisableIdentity: true, MaxRetries: -1, DialerRetries: 1,
+		Addr: addr, DB: db, Dialer: s.dial, Password: checklist.AdminPassword,
+		Protocol: 2, DisableIdentity: true, MaxRetries: -1, DialerRetries: 1,
 	})
 	defer func() { _ = client.Close() }() // the reply has been read
 	return client.Do(ctx, args...)
+}
+
+func (s *store) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	conn, err := s.network.dial(ctx, network, addr)
+	if err != nil {
+		return nil, err
+	}
+	return tls.Client(conn, s.files.TLS()), nil
 }
 
 // poll is rig.Until with longer pauses, because several clusters share the processors.
