@@ -73,11 +73,11 @@ func parse(args []string, stderr io.Writer) (*options, error) {
 	f := o.Flags("queues", "5 GiB", stderr)
 	f.StringVar(&o.before, "before", "../bin/raftcask-0.10", "the earlier release, for the part cost")
 	f.TextVar(&o.only, "only", regexp.MustCompile(""), "a `regexp` for the parts: cost, return, or such as redeliver/haproxy/kill")
-	f.IntVar(&o.failures, "failures", 6, "failures in each part with --redeliver")
+	f.IntVar(&o.failures, "failures", 5, "failures in each part with --redeliver")
 	f.IntVar(&o.otherFailures, "other-failures", 2, "failures in each part without --redeliver, or with Redis")
-	f.IntVar(&o.deploys, "deploys", 8, "deploys in each part that has them")
+	f.IntVar(&o.deploys, "deploys", 6, "deploys in each part that has them")
 	f.IntVar(&o.rounds, "rounds", 14, "rounds of the part cost on each set of clusters")
-	f.IntVar(&o.parallel, "parallel", 5, "how many parts run side by side")
+	f.IntVar(&o.parallel, "parallel", 3, "how many parts run side by side")
 	f.IntVar(&o.port, "port", 19379, "the first of the ports that cost and return take")
 	err := f.Parse(args)
 	if err != nil {
@@ -96,7 +96,7 @@ func parse(args []string, stderr io.Writer) (*options, error) {
 
 // cells returns the chosen cells. The systems alternate, so that they meet the same conditions.
 func (o *options) cells() (cells []*cell) {
-	for _, f := range append([]fault{deploy}, storeFaults...) {
+	for _, f := range slices.Concat(storeFaults, []fault{deploy}) {
 		cells = append(cells,
 			&cell{system: redeliver, route: viaSentinels, fault: f},
 			&cell{system: redeliver, route: viaHAProxy, fault: f})
