@@ -25,6 +25,7 @@ import (
 	crand "crypto/rand"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/raftcask/raftcask/client"
@@ -44,6 +45,13 @@ type Lock struct {
 	end     context.CancelCauseFunc
 	renewed chan struct{} // closed when the method renew has returned
 	until   time.Time     // when the lock ends unless it is renewed; belongs to the method renew until that returns
+
+	// mu has the results of Deadline.
+	mu struct {
+		sync.Mutex
+		deadline time.Time
+		extended chan struct{}
+	}
 }
 
 // Options change how a lock is kept. The functions of this package use the zero value.
@@ -92,6 +100,8 @@ func (o Options) acquire(ctx context.Context, c *client.Client, name string, ttl
 	}
 	l := &Lock{claim: own, token: token, until: until, renewed: make(chan struct{})}
 	l.ctx, l.end = context.WithCancelCause(context.WithoutCancel(ctx))
+	l.mu.deadline = until
+	l.mu.extended = make(chan struct{})
 	go l.renew()
 	return l, nil
 }
@@ -102,7 +112,12 @@ func (l *Lock) renew() {
 	c := l.claim
 	holder := []byte(c.id)
 	set := func(ctx context.Context) error {
-		return c.client.Set(ctx, c.name, holder, client.IfEquals(holder), client.WithTTL(c.ttl))
+		sent := time.Now()
+		err := c.client.Set(ctx, c.name, holder, client.IfEquals(holder), client.WithTTL(c.ttl))
+		if err == nil {
+			l.extend(renewal.End(sent, c.ttl))
+		}
+		return err
 	}
 	var err error
 	l.until, err = renewal.Keep(l.ctx, l.until, c.ttl, set, passes)
@@ -113,6 +128,26 @@ func (l *Lock) renew() {
 	default:
 		l.end(fmt.Errorf("%w: %w", ErrLost, err))
 	}
+}
+
+// extend records a renewal. Renewals may overlap, and return in any order.
+func (l *Lock) extend(deadline time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if deadline.After(l.mu.deadline) {
+		l.mu.deadline = deadline
+		close(l.mu.extended)
+		l.mu.extended = make(chan struct{})
+	}
+}
+
+// Deadline returns when the lock is lost unless it is renewed, and a channel that the next renewal
+// closes. It is for work that needs time to stop, and so cannot wait for the end of Context. It
+// means nothing once Context has ended.
+func (l *Lock) Deadline() (deadline time.Time, extended <-chan struct{}) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.deadline, l.mu.extended
 }
 
 // Token returns the fencing token. It is higher than the tokens of all earlier holders, often by

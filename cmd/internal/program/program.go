@@ -71,7 +71,7 @@ func newRoot() *cobra.Command {
 An OK means that a majority of the nodes has the write on disk.`,
 			Version: versionText(), // for --version and -v
 		},
-		newVersion(), serve.NewPrepareUnit(), kubernetes.New(),
+		newVersion(), serve.NewPrepareUnit(), kubernetes.New(), locked.NewGuard(),
 	)
 	add := func(title string, commands ...*cobra.Command) {
 		root.AddGroup(&cobra.Group{ID: title, Title: title})
