@@ -44,18 +44,19 @@ func (d *drill) count(ctx context.Context, a *app) (count, error) {
 	if err != nil {
 		return count{}, err
 	}
-	return a.count(parkedJobs{strings.Join(unacked, "\n"), started}, d.failures)
+	return a.count(parkedJobs{strings.Join(unacked, "\n"), started, d.route == viaHAProxy}, d.failures)
 }
 
 // parkedJobs are in the store, and a library runs them long after the drill has ended.
 type parkedJobs struct {
-	unacked string   // Celery delivers these messages again after its visibility timeout.
-	started []string // RQ's next cleanup enqueues those of these jobs that may be retried.
+	unacked  string   // Celery delivers these messages again after its visibility timeout.
+	started  []string // RQ's next cleanup enqueues those of these jobs that may be retried.
+	allRetry bool     // Every job of RQ may be retried, not only those that are meant to fail.
 }
 
 func (p parkedJobs) has(job string) bool {
 	if slices.Contains(p.started, job) {
-		return kindOf(job) == retriedKind
+		return p.allRetry || kindOf(job) == retriedKind
 	}
 	return strings.Contains(p.unacked, "'"+job+"'")
 }

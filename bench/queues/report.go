@@ -143,6 +143,7 @@ const method = `
 
 - The libraries share one store. Through Sentinels, they run the [manual's settings](../../docs/queues.md#settings). Through the
   [manual's HAProxy](../../docs/clients.md#load-balancer-haproxy), they have one URL, and time out after 4 s, before the health check acts.
+  There, all jobs of RQ have retries, as the manual asks.
 - A supervisor restarts workers that exit, or that run no job for %v. Up to %d stores run side by side.
 - Each server, the proxy, the producers and the workers have a network namespace on this machine. The round trip between servers is %v.
 - A quarter of the jobs are scheduled, and a quarter fail once and are retried. Sidekiq polls for them every 0.2 s, and has a backlog of due

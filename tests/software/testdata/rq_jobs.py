@@ -35,7 +35,7 @@ elif __name__ == "__main__":
         retry = Retry(max=2, interval=1) if "retry" in name or "plain" in name else settings.get("retry")
         try:
             if "later" in name:
-                enqueued = queue.enqueue_in(timedelta(seconds=1), "rq_jobs.job", name, job_id=name)
+                enqueued = queue.enqueue_in(timedelta(seconds=1), "rq_jobs.job", name, job_id=name, retry=retry)
             else:
                 enqueued = queue.enqueue("rq_jobs.job", name, job_id=name, retry=retry)
             if not name.startswith("busy"):
