@@ -43,6 +43,13 @@
 //	*NotAppliedError   ErrNotApplied       a write that was certainly not applied
 //	*UnavailableError  ErrUnavailable      a read that nobody answered
 //
+// # Pops
+//
+// A pop of a list, set or sorted set that is in flight when its call ends first learns its outcome,
+// for up to a second more than Options.AttemptTimeout. If it has taken a job, it returns the job
+// and no error. Pops of lists that the nodes protect with --redeliver are at-least-once: a job whose
+// reply is lost returns to its list, and a failure can deliver a job twice.
+//
 // # Nodes
 //
 // Every node answers every command, with the help of the leader. To save that hop, the SDK prefers
@@ -247,6 +254,7 @@ type core struct {
 	pinned bool // it serves one Conn, and has no topology
 
 	receipts receipts
+	pops     popGroup
 
 	smallWrites, largeWrites *outflow
 
@@ -272,6 +280,7 @@ func New(opts Options) (*Client, error) {
 	}
 	c := &core{opts: opts, suspicion: suspicion, smallWrites: newOutflow(), largeWrites: newOutflow()}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c.pops.closing, c.pops.stop = context.WithCancel(context.Background())
 	c.nodes = newTopology(c)
 	return &Client{core: c}, nil
 }
@@ -279,13 +288,22 @@ func New(opts Options) (*Client, error) {
 // Close ends the Client and all its variants. It closes all connections and waits for the
 // goroutines. The outcome of a write in flight is unknown. Close may be called more than once and
 // never fails.
+//
+// Close first waits up to 3 s for the pops in flight, which return their jobs to their callers. So
+// wait for your workers before the program exits.
 func (c *Client) Close() error {
+	c.pops.close(c.disconnect)
+	c.disconnect()
+	c.running.Wait()
+	return nil
+}
+
+// disconnect ends all calls and connections.
+func (c *core) disconnect() {
 	c.mu.Lock()
 	c.cancel()
 	c.mu.Unlock()
 	c.nodes.close()
-	c.running.Wait()
-	return nil
 }
 
 // start runs fn in a goroutine that Close waits for. After Close, it runs nothing and returns

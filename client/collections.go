@@ -83,9 +83,9 @@ func (c *Client) RPop(ctx context.Context, key string) ([]byte, error) {
 // BLPop removes and returns the first element of the first of the lists that has one. If all are
 // empty, it waits until ctx ends, however long Options.Timeout is, and then returns ctx.Err().
 //
-// BLPop never drops an element because ctx has ended. It waits for the node's answer instead, which
-// can delay its return by a second. If the program dies before it has dealt with the element, the
-// element is lost; BLMove and Consume prevent that.
+// Like all pops, BLPop may return an element after ctx has ended; see Pops in the package comment.
+// If the program dies before it has dealt with the element, the element is lost; BLMove and Consume
+// prevent that.
 func (c *Client) BLPop(ctx context.Context, keys ...string) (key string, element []byte, err error) {
 	return c.popOrWait(ctx, "BLPOP", keys)
 }
@@ -115,6 +115,9 @@ func (c *Client) await(ctx context.Context, name string, args []string) Result {
 		result := c.waitOnce(ctx, func(wait time.Duration) request {
 			return newRequest(name, append(args[:len(args):len(args)], decimal(wait.Seconds()))...)
 		})
+		if stoppedEmpty(ctx, result.Err) {
+			break
+		}
 		if result.Err != nil || result.Value != nil {
 			return result
 		}
@@ -136,10 +139,14 @@ func (c *Client) waitOnce(ctx context.Context, command func(wait time.Duration) 
 	wait = max(wait, 0).Truncate(time.Millisecond) + time.Millisecond // 0 would mean for ever
 	call, cancel := context.WithTimeout(context.WithoutCancel(ctx), wait+c.opts.Timeout)
 	defer cancel()
-	stop := context.AfterFunc(ctx, func() { time.AfterFunc(wait+c.opts.AttemptTimeout, cancel) })
-	defer stop()
 	r := command(wait)
 	r.waits = true
+	grace := wait + c.opts.AttemptTimeout
+	if r.pops() {
+		grace = 0 // a pop has its own grace period
+	}
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(grace, cancel) })
+	defer stop()
 	return c.one(call, r)
 }
 

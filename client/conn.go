@@ -63,6 +63,8 @@ type call struct {
 	movable      bool          // each request is a read or has a receipt, so it need not wait behind another call
 	renews       bool          // it is a renewal, which may be repeated
 	waits        bool          // it is a blocking command, whose silence means nothing
+	pops         bool          // Its answers may have jobs.
+	began        time.Time     // It is set only if the call pops.
 	overdue      int           // how often it has had no answer in time; each time doubles the next
 	expected     int           // number of answers
 	done         chan struct{} // closed when all answers are there, or none will come
@@ -90,6 +92,8 @@ type conn struct {
 	opened  time.Time
 	active  atomic.Int64 // when the node last sent a byte, or took a part of a long command; in ns since opened
 
+	redelivers bool // The node has accepted redeliverCapability.
+
 	mu        sync.Mutex
 	queued    []*call
 	flying    []*call // written and not completely answered
@@ -98,6 +102,7 @@ type conn struct {
 	timer     *time.Timer
 	due       time.Time // when the timer should fire
 	suspected time.Time // when watch last reported the silence
+	dropped   bool      // The answer to a pop has reached no caller.
 }
 
 func newConn(n *node, raw net.Conn) *conn {
@@ -279,6 +284,8 @@ func (c *conn) deliver(reply any) bool {
 	call := c.flying[0]
 	if !call.left {
 		call.outcomes[call.got] = c.classify(reply)
+	} else if call.pops {
+		c.dropped = true
 	}
 	if call.got++; call.got < call.expected {
 		return true
@@ -319,6 +326,7 @@ func (c *conn) end(err error, unread bool) {
 	c.dead.Store(true)
 	c.over = err
 	idle := len(c.flying) == 0
+	dropsJobs := c.dropped || slices.ContainsFunc(c.flying, func(call *call) bool { return call.pops })
 	because := c.node.because(err)
 	for _, call := range append(c.flying, c.queued...) {
 		if !call.left {
@@ -335,6 +343,9 @@ func (c *conn) end(err error, unread bool) {
 	}
 	c.notify()
 	c.mu.Unlock()
+	if dropsJobs && c.redelivers {
+		c.reset()
+	}
 	_ = c.net.Close() // err is the error that matters
 	c.node.core.nodes.ended(c, err, idle || unread)
 }

@@ -167,6 +167,10 @@ func (o *operation) settle(requests []request, outcomes []outcome, sent time.Tim
 	var e effort
 	for begin := time.Now(); len(open) > 0 && time.Since(begin) < settleTime; {
 		if err := o.again(e.attempts); err != nil {
+			if o.mayHaveGrace() {
+				o.beginGrace()
+				continue
+			}
 			return err
 		}
 		e.attempts++

@@ -32,6 +32,7 @@ type operation struct {
 	gaveUp   bool
 	settling bool      // the present try asks for the outcome of an earlier one
 	queuedAt time.Time // when its first try came to an outflow
+	pop      *popping  // It is nil unless the operation pops.
 }
 
 // operate begins an operation, which gets Options.Timeout if ctx has no deadline. Operations reuse
@@ -64,6 +65,9 @@ func (o *operation) end() {
 func (o *operation) over() error {
 	if o.core.ctx.Err() != nil {
 		return ErrClosed
+	}
+	if err := o.popOver(); err != nil {
+		return err
 	}
 	if err := o.ctx.Err(); err != nil {
 		return err
@@ -117,6 +121,10 @@ func (o *operation) exchange(c *conn, requests []request, outcomes []outcome, l 
 		requests: requests, outcomes: outcomes, expected: len(requests), silenceLimit: l.silence, delay: l.delay,
 		reads: !slices.ContainsFunc(requests, request.writes), done: make(chan struct{}),
 	}
+	call.pops = o.pop != nil && !o.settling
+	if call.pops {
+		call.began = time.Now()
+	}
 	last := &requests[len(requests)-1]
 	call.renews, call.waits = last.renewal != renewal.None, last.waits
 	call.movable = !slices.ContainsFunc(requests, request.needsAnswer) || last.name == "EXEC" && last.slot != nil
@@ -147,12 +155,20 @@ func (o *operation) exchange(c *conn, requests []request, outcomes []outcome, l 
 	case <-o.ctx.Done():
 		ended = o.ctx.Err()
 	}
+	if ended != nil && call.pops && o.mayHaveGrace() {
+		return o.finishPop(c, call, requests, outcomes)
+	}
 	if ended != nil && c.abandon(call, c.node.because(ended)) {
 		return ended
 	}
 	if call.stuck {
 		o.overdue++
 	}
+	return call.failure(outcomes)
+}
+
+// failure returns an error if a call that has ended lacks an answer.
+func (call *call) failure(outcomes []outcome) error {
 	if call.left {
 		return outcomes[len(outcomes)-1].err
 	}
@@ -179,6 +195,8 @@ func (o *operation) run(requests []request, outcomes []outcome) (e effort) {
 	start, from := time.Now(), 0
 	var slowest time.Duration // the longest time that an answer took
 	defer o.core.receipts.release(requests)
+	o.beginPop(requests)
+	defer o.endPop()
 	for from < len(requests) {
 		if e.ended = o.again(e.attempts); e.ended != nil {
 			break
@@ -238,6 +256,11 @@ func (o *operation) send(requests []request, outcomes []outcome, e *effort) erro
 	}
 	way.quick = way.quick && (o.overdue == 0 || way.lane == readLane) // or else it holds others up again
 	c, err := o.core.nodes.lend(o, way)
+	sharesDeliveries := err == nil && way.quick && c.redelivers && slices.ContainsFunc(requests, request.pops)
+	if sharesDeliveries {
+		way.quick = false
+		c, err = o.core.nodes.lendOwn(o, c.node, way)
+	}
 	if err != nil {
 		f.cancel()
 		if login, ok := errors.AsType[loginError](err); ok {

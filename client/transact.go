@@ -165,6 +165,11 @@ func (s *Snapshot) commit(commands []request) ([]Result, error) {
 	if multi[0].fate == refused {
 		return nil, &ServerError{Command: theTransaction, Text: multi[0].err.Error()}
 	}
+	s.o.beginPop(commands)
+	defer s.o.endPop()
+	if s.vain = s.o.popOver(); s.vain != nil {
+		return nil, s.vain
+	}
 	requests := append(slices.Clone(commands), request{name: "EXEC"})
 	outcomes := make([]outcome, len(requests))
 	writes, last, sent := slices.ContainsFunc(commands, request.writes), requests[len(commands):], time.Now()
