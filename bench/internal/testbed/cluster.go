@@ -19,6 +19,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/raftcask/raftcask/bench/internal/netns"
 	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/tests/integration/netfault"
 )
@@ -67,6 +68,10 @@ type Options struct {
 	// that CutOff works. Set at most one of the two.
 	Link     Link
 	Cuttable bool
+
+	// Machines, if set, puts each node on a server of this network instead of loopback. Endpoints
+	// connect from its last host. It excludes Link and Cuttable.
+	Machines *netns.Network
 
 	// Wrapper, if set, returns the command that runs Bin for a node, such as "docker run".
 	Wrapper func(id string) []string

@@ -11,7 +11,9 @@ import (
 
 	etcd "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
 
+	"github.com/raftcask/raftcask/bench/internal/netns"
 	"github.com/raftcask/raftcask/internal/rig"
 )
 
@@ -24,12 +26,13 @@ type Endpoint struct {
 	TLS            *tls.Config
 	User, Password string
 
-	token string // of etcd; replaces User and Password
+	token    string // of etcd; replaces User and Password
+	machines *netns.Network
 }
 
 // Dial returns a connection for the Redis protocol, after the handshake and the login.
 func (e Endpoint) Dial(ctx context.Context) (net.Conn, error) {
-	conn, err := (&net.Dialer{Timeout: requestTimeout}).DialContext(ctx, "tcp", e.Addr)
+	conn, err := e.connect(ctx, e.Addr)
 	if err != nil {
 		return nil, err
 	}
@@ -50,20 +53,32 @@ func (e Endpoint) DialEtcd() (*etcd.Client, error) {
 	if e.token == "" {
 		config.Username, config.Password = e.User, e.Password
 	}
+	if e.machines != nil {
+		config.DialOptions = []grpc.DialOption{grpc.WithContextDialer(e.connect)}
+	}
 	return etcd.New(config)
 }
 
 // DialEtcd is Endpoint.DialEtcd for a node of a bare cluster.
 func DialEtcd(addr string) (*etcd.Client, error) { return Endpoint{Addr: addr}.DialEtcd() }
 
-// do sends one command on a new connection.
-func (e Endpoint) do(ctx context.Context, args ...string) (rig.Reply, error) {
+// Do sends one command on a new connection.
+func (e Endpoint) Do(ctx context.Context, args ...string) (rig.Reply, error) {
 	conn, err := e.Dial(ctx)
 	if err != nil {
 		return rig.Reply{}, err
 	}
 	defer func() { _ = conn.Close() }() // no reply is awaited
 	return exchange(conn, args...)
+}
+
+func (e Endpoint) connect(ctx context.Context, addr string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	if e.machines != nil {
+		return e.machines.Dial(ctx, netns.Hosts-1, addr)
+	}
+	return new(net.Dialer).DialContext(ctx, "tcp", addr)
 }
 
 // exchange sends a command on an idle connection, and returns its reply.

@@ -2,6 +2,7 @@ package testbed
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"net"
@@ -11,6 +12,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"github.com/raftcask/raftcask/bench/internal/netns"
 	"github.com/raftcask/raftcask/internal/rig"
 )
 
@@ -23,7 +25,10 @@ type Node struct {
 	RespAddr, EtcdAddr string
 	// SentinelAddr is set only on a secured cluster of raftcask.
 	SentinelAddr string
+	// Host is the machine of the node in Options.Machines.
+	Host netns.Host
 
+	machines     *netns.Network
 	port         int
 	httpAddr     string
 	peer, gossip string // the advertised addresses
@@ -39,6 +44,9 @@ func (n *Node) Start() error {
 		return err
 	}
 	cmd := exec.Command(n.command[0], n.command[1:]...)
+	if n.machines != nil {
+		cmd = n.machines.Command(n.Host, n.command...)
+	}
 	// If the benchmark dies, only SIGKILL ends a frozen node. A wrapper could not pass it on.
 	if !n.wrapped {
 		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -55,12 +63,14 @@ func (n *Node) Start() error {
 // Addr returns EtcdAddr for etcd, and RespAddr for the other systems.
 func (n *Node) Addr() string { return cmp.Or(n.RespAddr, n.EtcdAddr) }
 
+// HTTPAddr returns the address of the node's HTTP server.
+func (n *Node) HTTPAddr() string { return n.httpAddr }
+
 // Get returns a page of the node's HTTP server.
 func (n *Node) Get(path string) (string, error) {
-	client := http.Client{Timeout: requestTimeout}
-	if n.security != nil {
-		client.Transport = &http.Transport{TLSClientConfig: n.security.files.TLS(), DisableKeepAlives: true}
-	}
+	e := n.Admin(n.httpAddr)
+	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return e.connect(ctx, addr) }
+	client := http.Client{Timeout: requestTimeout, Transport: &http.Transport{DialContext: dial, TLSClientConfig: e.TLS, DisableKeepAlives: true}}
 	response, err := client.Get(n.url(n.httpAddr) + path)
 	if err != nil {
 		return "", err
@@ -76,6 +86,9 @@ func (n *Node) Get(path string) (string, error) {
 // wantFree fails if a port for clients is taken. Otherwise a node that cannot listen would seem
 // ready, and the benchmark would write to somebody else's server.
 func (n *Node) wantFree() error {
+	if n.machines != nil {
+		return nil
+	}
 	for _, addr := range []string{n.RespAddr, n.EtcdAddr, n.SentinelAddr, n.httpAddr} {
 		if addr == "" {
 			continue
@@ -98,4 +111,11 @@ func (n *Node) url(addr string) string {
 	return "http://" + addr
 }
 
-func (n *Node) addr(kind int) string { return fmt.Sprint("127.0.0.1:", n.port+kind) }
+func (n *Node) addr(kind int) string { return fmt.Sprint(n.ip(), ":", n.port+kind) }
+
+func (n *Node) ip() string {
+	if n.machines != nil {
+		return n.Host.IP()
+	}
+	return "127.0.0.1"
+}

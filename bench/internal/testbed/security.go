@@ -10,6 +10,7 @@ import (
 
 	etcd "go.etcd.io/etcd/client/v3"
 
+	"github.com/raftcask/raftcask/bench/internal/netns"
 	"github.com/raftcask/raftcask/internal/rig/checklist"
 )
 
@@ -30,7 +31,11 @@ func newSecurity(o Options) (*security, error) {
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
 		return nil, err
 	}
-	files, err := checklist.Write(o.Dir)
+	var hosts []string
+	for h := range netns.Host(netns.Servers) {
+		hosts = append(hosts, h.IP())
+	}
+	files, err := checklist.Write(o.Dir, hosts...)
 	if err != nil {
 		return nil, err
 	}
@@ -41,22 +46,25 @@ func newSecurity(o Options) (*security, error) {
 	return s, nil
 }
 
+// Files returns the certificates of a secured cluster.
+func (c *Cluster) Files() *checklist.Files { return c.security.files }
+
 // Endpoint returns how an application reaches Addr. A node of etcd forgets its tokens when it
 // restarts, so call Endpoint again after Restart.
 func (n *Node) Endpoint() Endpoint {
 	if n.security == nil {
-		return Endpoint{Addr: n.Addr()}
+		return Endpoint{Addr: n.Addr(), machines: n.machines}
 	}
 	token, _ := n.security.token.Load().(string)
-	return Endpoint{Addr: n.Addr(), TLS: n.security.files.TLS(), User: checklist.User, Password: checklist.Password, token: token}
+	return Endpoint{Addr: n.Addr(), TLS: n.security.files.TLS(), User: checklist.User, Password: checklist.Password, token: token, machines: n.machines}
 }
 
 // Admin returns how the operator reaches one of the node's addresses.
 func (n *Node) Admin(addr string) Endpoint {
 	if n.security == nil {
-		return Endpoint{Addr: addr}
+		return Endpoint{Addr: addr, machines: n.machines}
 	}
-	return Endpoint{Addr: addr, TLS: n.security.files.TLS(), User: n.security.admin, Password: checklist.AdminPassword}
+	return Endpoint{Addr: addr, TLS: n.security.files.TLS(), User: n.security.admin, Password: checklist.AdminPassword, machines: n.machines}
 }
 
 func (s *security) etcdArgs(n *Node) []string {
@@ -98,14 +106,14 @@ func (c *Cluster) createUser(ctx context.Context) error {
 	if c.options.System == Etcd {
 		return c.security.createEtcdUsers(ctx, admin)
 	}
-	known, err := admin.do(ctx, "ACL", "GETUSER", checklist.User)
+	known, err := admin.Do(ctx, "ACL", "GETUSER", checklist.User)
 	if err != nil {
 		return err
 	}
 	if !known.IsNil() { // a reset of its password would end a login that is under way at a follower
 		return nil
 	}
-	_, err = admin.do(ctx, c.security.userCommand()...)
+	_, err = admin.Do(ctx, c.security.userCommand()...)
 	return err
 }
 
@@ -147,20 +155,20 @@ func (c *Cluster) logIn(ctx context.Context) error {
 		return nil
 	}
 	if c.options.System == Etcd {
-		return c.security.renewToken(ctx, c.Leader.EtcdAddr)
+		return c.security.renewToken(ctx, c.Leader)
 	}
 	for _, n := range c.Nodes {
-		if _, err := n.Endpoint().do(ctx, "PING"); err != nil {
+		if _, err := n.Endpoint().Do(ctx, "PING"); err != nil {
 			return fmt.Errorf("log in at %s: %w", n.Addr(), err)
 		}
 	}
 	return nil
 }
 
-func (s *security) renewToken(ctx context.Context, addr string) error {
+func (s *security) renewToken(ctx context.Context, n *Node) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	client, err := Endpoint{Addr: addr, TLS: s.files.TLS()}.DialEtcd()
+	client, err := Endpoint{Addr: n.EtcdAddr, TLS: s.files.TLS(), machines: n.machines}.DialEtcd()
 	if err != nil {
 		return err
 	}

@@ -18,7 +18,7 @@ func TestSecuredRedisNeedsTLSAndALoginAndRestrictsItsUser(t *testing.T) {
 	}
 	defer c.Close()
 	app := c.Leader.Endpoint()
-	if _, err := app.do(ctx, "SET", "app:key", "value"); err != nil {
+	if _, err := app.Do(ctx, "SET", "app:key", "value"); err != nil {
 		t.Fatal(err)
 	}
 	for name, refused := range map[string]struct {
@@ -30,7 +30,7 @@ func TestSecuredRedisNeedsTLSAndALoginAndRestrictsItsUser(t *testing.T) {
 		"no login":            {Endpoint{Addr: app.Addr, TLS: app.TLS}, "GET app:key", "NOAUTH"},
 		"no TLS":              {Endpoint{Addr: app.Addr, User: app.User, Password: app.Password}, "GET app:key", ""},
 	} {
-		_, err := refused.from.do(ctx, strings.Fields(refused.command)...)
+		_, err := refused.from.Do(ctx, strings.Fields(refused.command)...)
 		if err == nil || !strings.Contains(err.Error(), refused.want) {
 			t.Errorf("%s: got %v, want an error with %q", name, err, refused.want)
 		}

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/raftcask/raftcask/bench/internal/netns"
 )
 
 // System is a kind of server.
@@ -26,6 +28,8 @@ const (
 func (c *Cluster) newNode(id string, index int) *Node {
 	o := c.options
 	n := &Node{ID: id, Dir: filepath.Join(o.Dir, id), port: o.Port + index*nodePorts, wrapped: o.Wrapper != nil, security: c.security}
+	n.machines = o.Machines
+	n.Host = netns.Host(index)
 	n.peer, n.gossip = n.addr(peerPort), n.addr(gossipPort)
 	switch o.System {
 	case Raftcask:
@@ -112,14 +116,14 @@ func (c *Cluster) etcdArgs(n *Node) []string {
 
 func (c *Cluster) redisArgs(n *Node) []string {
 	args := []string{
-		"--bind", "127.0.0.1", "--port", strconv.Itoa(n.port + respPort), "--dir", n.Dir,
+		"--bind", n.ip(), "--port", strconv.Itoa(n.port + respPort), "--dir", n.Dir,
 		"--appendonly", "yes", "--appendfsync", "always", "--save", "", "--repl-diskless-sync-delay", "0",
 	}
 	if c.security != nil {
 		args = append(args, c.security.redisArgs(n)...)
 	}
 	if primary := c.Nodes[0]; n != primary {
-		args = append(args, "--replicaof", "127.0.0.1", strconv.Itoa(primary.port+respPort))
+		args = append(args, "--replicaof", primary.ip(), strconv.Itoa(primary.port+respPort))
 	}
 	return args
 }
@@ -140,7 +144,7 @@ func (c *Cluster) ready(ctx context.Context, n *Node) error {
 
 // wantInfo fails unless the INFO of a server has all these lines.
 func wantInfo(ctx context.Context, server Endpoint, lines []string) error {
-	info, err := server.do(ctx, "INFO")
+	info, err := server.Do(ctx, "INFO")
 	if err != nil {
 		return err
 	}
