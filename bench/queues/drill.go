@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -241,13 +242,29 @@ func (d *drill) checkIdle(ctx context.Context, a *app) error {
 	default:
 		return fmt.Errorf("the producer of %s hangs", a.name)
 	}
-	exists := []any{"EXISTS", a.queue}
+	addr := d.dataAddr(d.master)
+	queued, err := d.do(ctx, addr, a.db, "LLEN", a.queue).Int()
+	if err != nil {
+		return err
+	}
+	if queued > 0 {
+		return fmt.Errorf("%s leaves %d jobs in its queue", a.name, queued)
+	}
 	for _, key := range a.schedules {
-		exists = append(exists, key)
+		members, err := d.do(ctx, addr, a.db, "ZRANGE", key, 0, -1).StringSlice()
+		if err != nil {
+			return err
+		}
+		if i := slices.IndexFunc(members, a.awaits); i >= 0 {
+			return fmt.Errorf("%s leaves %s in %s", a.name, members[i], key)
+		}
 	}
-	found, err := d.do(ctx, d.dataAddr(d.master), a.db, exists...).Int()
-	if found > 0 {
-		return fmt.Errorf("%s leaves jobs in one of %v", a.name, exists[1:])
-	}
-	return err
+	return nil
+}
+
+// awaits reports whether a member of a schedule must still run. RQ schedules the id of a job before
+// it saves the job, so a failed enqueue can leave an id there forever.
+func (a *app) awaits(member string) bool {
+	isID := kindOf(member) == scheduledKind
+	return !isID || slices.Contains(a.enqueued, member)
 }
