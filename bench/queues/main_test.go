@@ -60,8 +60,9 @@ func TestDeploysAreCountedApartFromFailuresOfTheStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := &report{options: o, cells: o.cells()}
-	r.cells[0].counts[2] = count{jobs: 90, lost: []string{"busy1"}, pauses: make([]time.Duration, 10)}
-	r.cells[1].counts[2] = count{pauses: make([]time.Duration, 45)}
+	kills, deploys := r.cells[0], r.cells[1]
+	deploys.counts[2] = count{jobs: 90, lost: []string{"busy1"}, pauses: make([]time.Duration, 10)}
+	kills.counts[2] = count{pauses: make([]time.Duration, 45)}
 	for _, want := range []string{"| **0** in 45 failures | 0 in 50: too few failures |", "| RQ | HAProxy | with `--redeliver` | 10 | 90 | **1** |"} {
 		if text := r.markdown(""); !strings.Contains(text, want) {
 			t.Errorf("%q is not in\n%s", want, text)
