@@ -21,6 +21,6 @@ var streamChanges = []change{
 	}},
 	// A blocking pop of the SDK hangs up when its context ends, and the element is lost.
 	{"pop-hangs-up", "client TestPopReturnsWhatTheNodeTookAfterTheContextEnded", `context canceled`, edits{
-		{"client/collections.go", `context.WithTimeout(context.WithoutCancel(ctx), wait`, `context.WithTimeout(ctx, wait`},
+		{"client/operation.go", `o.beginPop(requests)`, ``},
 	}},
 }
