@@ -12,6 +12,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/raftcask/raftcask/bench/internal/netns"
 )
 
 const (
@@ -61,11 +63,11 @@ type drill struct {
 type span struct{ from, to time.Time }
 
 func (c *cell) measure(ctx context.Context, o *options, dir string, rushing *sync.Mutex) error {
-	network, err := newNetwork()
+	network, err := netns.New(trip)
 	if err != nil {
 		return err
 	}
-	defer network.close()
+	defer network.Close()
 	d := &drill{store: store{system: c.system, route: c.route, bin: o.Bin, dir: dir, network: network}, rushing: rushing}
 	defer d.close()
 	if err := d.start(ctx); err != nil {
@@ -107,7 +109,7 @@ func (d *drill) run(ctx context.Context, f fault, failures int) error {
 			return err
 		}
 		struck := time.Now()
-		journal = fmt.Appendf(journal, "%s %s; the master is %s\n", struck.Format(time.RFC3339Nano), d.victim(f).ip(), d.master.ip())
+		journal = fmt.Appendf(journal, "%s %s; the master is %s\n", struck.Format(time.RFC3339Nano), d.victim(f).IP(), d.master.IP())
 		if err := os.WriteFile(filepath.Join(d.dir, "faults.log"), journal, 0o600); err != nil {
 			return err
 		}
@@ -200,9 +202,9 @@ func (d *drill) strike(ctx context.Context, f fault) error {
 		if d.route == viaSentinels {
 			minority = append(minority, producerHost)
 		}
-		d.network.setCutOff(true, minority...)
+		d.network.Isolate(minority...)
 		sleep(ctx, outage)
-		d.network.setCutOff(false, minority...)
+		d.network.Heal()
 		return nil
 	case deploy:
 		return d.each(func(a *app) error { return a.deploy(ctx) })

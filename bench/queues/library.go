@@ -129,10 +129,10 @@ func (a *app) start(ctx context.Context, fail func(error)) error {
 }
 
 func (a *app) command(h host, line string) *exec.Cmd {
-	cmd := a.store.network.command(h, "sh", "-c", "exec "+line+` 2>> "$DONE.log"`)
+	cmd := a.store.network.Command(h, "sh", "-c", "exec "+line+` 2>> "$DONE.log"`)
 	cmd.Dir = programs
 	cmd.Env = append(os.Environ(), "SETTINGS="+a.dir+".settings", "DONE="+a.dir, "PYTHONPATH=.", "PYTHONDONTWRITEBYTECODE=1",
-		"NODE=rediss://"+a.user()+":"+checklist.Password+"@"+proxyHost.addr(sentinelPort),
+		"NODE=rediss://"+a.user()+":"+checklist.Password+"@"+proxyHost.Addr(sentinelPort),
 		"NODE_QUERY=?ssl_cert_reqs=required&ssl_ca_certs="+a.store.files.CA,
 		"REDIS_PASSWORD="+checklist.Password, "REDIS_CA="+a.store.files.CA,
 		"SSL_CERT_FILE="+os.DevNull) // or redis-py parses all public authorities for each connection

@@ -88,12 +88,12 @@ func TestManualNamesTheServersOfTheNetwork(t *testing.T) {
 	if _, err := printedUsers(); err != nil {
 		t.Error(err)
 	}
-	if config, err := proxyConfig(); !strings.Contains(config, "bind "+proxyHost.addr(sentinelPort)) {
+	if config, err := proxyConfig(); !strings.Contains(config, "bind "+proxyHost.Addr(sentinelPort)) {
 		t.Errorf("HAProxy does not listen on its host: %v\n%s", err, config)
 	}
 	for _, l := range libraries {
 		code, err := viaSentinels.settings(l)
-		for _, want := range []string{host(0).ip(), sentinelPort, "mymaster", "REDIS_CA", "REDIS_PASSWORD"} {
+		for _, want := range []string{host(0).IP(), sentinelPort, "mymaster", "REDIS_CA", "REDIS_PASSWORD"} {
 			if !strings.Contains(code, want) {
 				t.Errorf("the settings for %s lack %s: %v", l.name, want, err)
 			}

@@ -44,7 +44,7 @@ func (r route) settings(l library) (string, error) {
 // proxyConfig returns the manual's configuration of HAProxy, for nodes with TLS.
 func proxyConfig() (string, error) {
 	config, err := printed("clients.md", "(?s)```haproxy\n(.*?)```")
-	return strings.NewReplacer("10.0.0.10", proxyHost.ip(), "default-server", "default-server check-ssl verify none").Replace(config), err
+	return strings.NewReplacer("10.0.0.10", proxyHost.IP(), "default-server", "default-server check-ssl verify none").Replace(config), err
 }
 
 // printedUsers returns the manual's arguments of ACL SETUSER for each library.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/raftcask/raftcask/bench/internal/netns"
 	"github.com/raftcask/raftcask/bench/internal/testbed"
 	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/internal/rig/checklist"
@@ -59,14 +60,14 @@ type store struct {
 	users            []string
 	proxy            *rig.Process
 	bin, dir         string
-	network          *network
+	network          *netns.Network
 	nodes, sentinels [servers]*rig.Process
 	master           host // as of the last call of awaitHealthy
 }
 
 // start launches the servers. The caller must call close, also after an error.
 func (s *store) start(ctx context.Context) (err error) {
-	s.files, err = checklist.Write(s.dir, host(0).ip(), host(1).ip(), host(2).ip(), proxyHost.ip())
+	s.files, err = checklist.Write(s.dir, host(0).IP(), host(1).IP(), host(2).IP(), proxyHost.IP())
 	if err != nil {
 		return err
 	}
@@ -124,7 +125,7 @@ func (s *store) startProxy(ctx context.Context) error {
 	if err := os.WriteFile(path, []byte(config), 0o600); err != nil {
 		return err
 	}
-	s.proxy, err = rig.StartLogged(s.network.command(proxyHost, "haproxy", "-n", "1000", "-f", path), s.path(proxyHost, ".log"))
+	s.proxy, err = rig.StartLogged(s.network.Command(proxyHost, "haproxy", "-n", "1000", "-f", path), s.path(proxyHost, ".log"))
 	if err != nil {
 		return err
 	}
@@ -139,7 +140,7 @@ func (s *store) close() {
 	}
 }
 
-func (s *store) path(h host, suffix string) string { return filepath.Join(s.dir, h.ip()+suffix) }
+func (s *store) path(h host, suffix string) string { return filepath.Join(s.dir, h.IP()+suffix) }
 
 // prepareRedis writes the configuration of a Redis, in which the Sentinels later record its role,
 // and starts its Sentinel.
@@ -160,7 +161,7 @@ func (s *store) prepareRedis(h host) error {
 	if err != nil {
 		return err
 	}
-	cmd := s.network.command(h, "redis-server", s.path(h, "-sentinel.conf"), "--sentinel")
+	cmd := s.network.Command(h, "redis-server", s.path(h, "-sentinel.conf"), "--sentinel")
 	s.sentinels[h], err = rig.StartLogged(cmd, s.path(h, "-sentinel.log"))
 	return err
 }
@@ -170,14 +171,14 @@ func (s *store) startNode(h host) (err error) {
 	if s.system != sentinel {
 		args = slices.Concat([]string{
 			s.bin, "serve", "--id", fmt.Sprint("n", h+1), "--data", s.path(h, ""),
-			"--resp-addr", h.ip(), "--http-addr", h.ip(), "--peer-addr", h.ip(), "--gossip-addr", h.ip(),
+			"--resp-addr", h.IP(), "--http-addr", h.IP(), "--peer-addr", h.IP(), "--gossip-addr", h.IP(),
 			"--join", "10.0.0.1,10.0.0.2,10.0.0.3", "--bootstrap-expect", "3",
-		}, s.files.Flags(h.addr("26379")))
+		}, s.files.Flags(h.Addr("26379")))
 	}
 	if s.system == plain {
 		args = testbed.DropRedelivery(args)
 	}
-	cmd := s.network.command(h, args...)
+	cmd := s.network.Command(h, args...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // it may be frozen
 	s.nodes[h], err = rig.StartLogged(cmd, s.path(h, ".log"))
 	return err
@@ -229,37 +230,37 @@ func (s *store) check(ctx context.Context, h host) error {
 		return s.do(ctx, s.dataAddr(h), 0, "LLEN", "none").Err()
 	}
 	role, err := s.do(ctx, s.dataAddr(h), 0, "ROLE").Slice()
-	want := fmt.Sprintf("[slave %s %s connected ", s.master.ip(), redisPort)
+	want := fmt.Sprintf("[slave %s %s connected ", s.master.IP(), redisPort)
 	if h == s.master {
 		want = "[master "
 	}
 	if err != nil || !strings.HasPrefix(fmt.Sprint(role), want) {
-		return errors.Join(err, fmt.Errorf("%s has the role %v", h.ip(), role))
+		return errors.Join(err, fmt.Errorf("%s has the role %v", h.IP(), role))
 	}
 	return nil
 }
 
 // namedBy returns the master that a Sentinel names, if that Sentinel knows all other servers.
 func (s *store) namedBy(ctx context.Context, h host) (host, error) {
-	view, err := s.do(ctx, h.addr(sentinelPort), 0, "SENTINEL", "MASTER", "mymaster").StringSlice()
+	view, err := s.do(ctx, h.Addr(sentinelPort), 0, "SENTINEL", "MASTER", "mymaster").StringSlice()
 	if err != nil {
 		return 0, err
 	}
 	field := func(name string) string { return view[slices.Index(view, name)+1] }
 	complete := field("num-slaves") == "2" && field("num-other-sentinels") == "2"
 	for master := range host(servers) {
-		if complete && field("flags") == "master" && field("ip") == master.ip() {
+		if complete && field("flags") == "master" && field("ip") == master.IP() {
 			return master, nil
 		}
 	}
-	return 0, fmt.Errorf("the Sentinel at %s is not ready: %v", h.ip(), view)
+	return 0, fmt.Errorf("the Sentinel at %s is not ready: %v", h.IP(), view)
 }
 
 func (s *store) dataAddr(h host) string {
 	if s.system == sentinel {
-		return h.addr(redisPort)
+		return h.Addr(redisPort)
 	}
-	return h.addr(sentinelPort)
+	return h.Addr(sentinelPort)
 }
 
 // do sends one command on a new connection, as the operator.
@@ -272,8 +273,8 @@ func (s *store) do(ctx context.Context, addr string, db int, args ...any) *redis
 	return client.Do(ctx, args...)
 }
 
-func (s *store) dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	conn, err := s.network.dial(ctx, network, addr)
+func (s *store) dial(ctx context.Context, _, addr string) (net.Conn, error) {
+	conn, err := s.network.Dial(ctx, workerHost, addr)
 	if err != nil {
 		return nil, err
 	}
