@@ -47,8 +47,7 @@
 //
 // A pop of a list, set or sorted set that is in flight when its call ends first learns its outcome,
 // for up to a second more than Options.AttemptTimeout. If it has taken a job, it returns the job
-// and no error. Pops of lists that the nodes protect with --redeliver are at-least-once: a job whose
-// reply is lost returns to its list, and a failure can deliver a job twice.
+// and no error.
 //
 // # Nodes
 //

@@ -92,8 +92,6 @@ type conn struct {
 	opened  time.Time
 	active  atomic.Int64 // when the node last sent a byte, or took a part of a long command; in ns since opened
 
-	redelivers bool // The node has accepted redeliverCapability.
-
 	mu        sync.Mutex
 	queued    []*call
 	flying    []*call // written and not completely answered
@@ -102,7 +100,6 @@ type conn struct {
 	timer     *time.Timer
 	due       time.Time // when the timer should fire
 	suspected time.Time // when watch last reported the silence
-	dropped   bool      // The answer to a pop has reached no caller.
 }
 
 func newConn(n *node, raw net.Conn) *conn {
@@ -284,8 +281,6 @@ func (c *conn) deliver(reply any) bool {
 	call := c.flying[0]
 	if !call.left {
 		call.outcomes[call.got] = c.classify(reply)
-	} else if call.pops {
-		c.dropped = true
 	}
 	if call.got++; call.got < call.expected {
 		return true
@@ -326,7 +321,6 @@ func (c *conn) end(err error, unread bool) {
 	c.dead.Store(true)
 	c.over = err
 	idle := len(c.flying) == 0
-	dropsJobs := c.dropped || slices.ContainsFunc(c.flying, func(call *call) bool { return call.pops })
 	because := c.node.because(err)
 	for _, call := range append(c.flying, c.queued...) {
 		if !call.left {
@@ -343,9 +337,6 @@ func (c *conn) end(err error, unread bool) {
 	}
 	c.notify()
 	c.mu.Unlock()
-	if dropsJobs && c.redelivers {
-		c.reset()
-	}
 	_ = c.net.Close() // err is the error that matters
 	c.node.core.nodes.ended(c, err, idle || unread)
 }

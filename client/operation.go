@@ -256,11 +256,6 @@ func (o *operation) send(requests []request, outcomes []outcome, e *effort) erro
 	}
 	way.quick = way.quick && (o.overdue == 0 || way.lane == readLane) // or else it holds others up again
 	c, err := o.core.nodes.lend(o, way)
-	sharesDeliveries := err == nil && way.quick && c.redelivers && slices.ContainsFunc(requests, request.pops)
-	if sharesDeliveries {
-		way.quick = false
-		c, err = o.core.nodes.lendOwn(o, c.node, way)
-	}
 	if err != nil {
 		f.cancel()
 		if login, ok := errors.AsType[loginError](err); ok {

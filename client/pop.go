@@ -6,18 +6,10 @@ package client
 // period to learn the outcome of the try in flight. If that try has taken a job, the caller gets the
 // job and no error. The client never pushes a job back, so its user needs no further rights.
 //
-// Only the cluster can help if the program dies, or if no leader answers in the grace period. So
-// the greeting offers the capability REDELIVER. A node with --redeliver accepts it, and then keeps
-// a delivery in place of a receipt for each pop of protected lists. Settling such a pop always says
-// "not applied", which holds once its job has returned. The node judges a delivery by its
-// connection, so the client follows two rules:
-//
-//   - A pop has the connection for itself, because the next pop there confirms the earlier job.
-//   - The client resets a connection on which it drops a reply, because a clean close confirms too.
+// If the program dies, or if no leader answers in the grace period, the job stays in its receipt.
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"slices"
 	"sync"
@@ -31,8 +23,6 @@ const (
 	answerTime = time.Second
 	// blockedAnswerTime replaces answerTime for a blocking pop, whose queue is probably empty.
 	blockedAnswerTime = 100 * time.Millisecond
-	// redeliverCapability is also the answer of a node that accepts the capability.
-	redeliverCapability = "REDELIVER"
 )
 
 var (
@@ -182,16 +172,4 @@ func (o outcome) lacksReply() bool { return o.fate == unknown || o.fate == refus
 // stoppedEmpty reports whether a pop has taken nothing, and its context has ended.
 func stoppedEmpty(ctx context.Context, err error) bool {
 	return ctx.Err() != nil && errors.Is(err, ErrNotApplied)
-}
-
-// reset closes the socket with a TCP reset, so that the node returns the unconfirmed jobs.
-func (c *conn) reset() {
-	raw := c.net
-	if secure, ok := raw.(*tls.Conn); ok {
-		raw = secure.NetConn()
-	}
-	if tcp, ok := raw.(interface{ SetLinger(seconds int) error }); ok {
-		_ = tcp.SetLinger(0) // it fails only if the connection is broken already
-	}
-	_ = raw.Close() // the caller has the error that matters
 }

@@ -28,16 +28,6 @@ func (c *Client) notePop(call *command.Call) {
 	}
 }
 
-// redeliversInstead reports whether a call inside ONCE gets a delivery in place of its receipt. A
-// receipt keeps a job only for a client that lives to ask for it. With both, every job that is
-// fetched from a receipt would return too.
-func (c *Client) redeliversInstead(call command.Call) bool {
-	if !c.PrefersRedelivery || !c.d.cfg.Deliveries.CoversAllLists(call) {
-		return false
-	}
-	return c.d.backend.NeedLevel(c.d.ended, keyspace.LevelDeliveries) == nil
-}
-
 // tryCalls is Backend.Try.
 func (c *Client) tryCalls(ctx context.Context, calls []command.Call) (replies []command.Reply, taken bool) {
 	t := c.d.cfg.Deliveries

@@ -280,7 +280,8 @@ func (c *session) clientCommand(spec *command.Spec, args [][]byte) command.Reply
 	case "client|list":
 		return c.srv.clientList(c, spec, args)
 	case "client|capa":
-		return c.capabilities(args[2:])
+		c.capabilities(args[2:])
+		return command.OK()
 	case "client|kill":
 		return c.srv.clientKill(c, spec, args)
 	case "client|unblock":

@@ -121,15 +121,6 @@ func (t *Tracker) Covers(call command.Call) bool {
 	return covered
 }
 
-// CoversAllLists reports whether a call is a pop that names only matching lists.
-func (t *Tracker) CoversAllLists(call command.Call) bool {
-	if !IsPop(&call) {
-		return false
-	}
-	covered, others := t.match(&call)
-	return covered && len(others) == 0
-}
-
 // match is Covers, and also returns the pop's other lists.
 func (t *Tracker) match(call *command.Call) (covered bool, others [][]byte) {
 	if !IsPop(call) {
