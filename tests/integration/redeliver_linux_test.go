@@ -96,7 +96,11 @@ func TestJobReturnsIfItsClientHasLeftBeforeTheReply(t *testing.T) {
 			other.send("RPUSH", "queue:a", "job").read()
 			n.Pause()
 			leaving.send("LPOP", "queue:a")
-			_ = leaving.conn.(interface{ CloseWrite() error }).CloseWrite()
+			half, ok := leaving.conn.(interface{ CloseWrite() error })
+			if !ok {
+				t.Fatalf("a %T cannot close one side", leaving.conn)
+			}
+			_ = half.CloseWrite()
 			n.Resume()
 			wantReply(t, leaving.read(), "$3")
 			wantReply(t, other.send("BLPOP", "queue:a", "60").read(), "job")

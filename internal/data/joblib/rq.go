@@ -8,10 +8,14 @@ import (
 )
 
 const (
-	// RQStatus is the field of a job that has the value RQQueued until a worker has begun the job.
-	RQStatus, RQQueued = "status", "queued"
-	// RQCall and RQEnqueuedAt are the fields with the call as a text, and with a date.
-	RQCall, RQEnqueuedAt = "description", "enqueued_at"
+	// RQStatus is the field with the state of a job.
+	RQStatus = "status"
+	// RQQueued is the value of RQStatus until a worker has begun the job.
+	RQQueued = "queued"
+	// RQCall is the field with the job's call as a text.
+	RQCall = "description"
+	// RQEnqueuedAt is the field with the date at which the job was queued.
+	RQEnqueuedAt = "enqueued_at"
 
 	// RQ2Advice says how to make RQ 2 pop its jobs.
 	RQ2Advice = "Give each worker of RQ 2 a second queue, even an unused one: with a single queue it moves its jobs, which no pattern covers. "
