@@ -46,7 +46,7 @@ func helpOrUnknown(cmd *cobra.Command, args []string) error {
 	if near := nearestCommand(cmd, args[0]); near != "" {
 		return Usagef("%s: did you mean %q?", text, near)
 	}
-	return Usagef("%s: see %q", text, cmd.CommandPath()+" --help")
+	return Usagef("%s: %s", text, seeHelp(cmd))
 }
 
 // arguments returns a check that a command got exactly the named arguments. If the last name ends
@@ -58,8 +58,12 @@ func arguments(names []string) cobra.PositionalArgs {
 		if len(args) == len(names) || open && len(args) > len(names) || optional && len(args) == len(names)-1 {
 			return nil
 		}
-		return Usagef("%s takes %s, got %d argument(s): see %q",
-			shortPath(cmd), cmp.Or(text, "no arguments"), len(args), cmd.CommandPath()+" --help")
+		advice := seeHelp(cmd)
+		mayBeTakenForFlag := len(args) < len(names) && len(args)+cmd.Flags().NFlag() > 0
+		if mayBeTakenForFlag && cmd.ArgsLenAtDash() < 0 {
+			advice = dashAdvice + ", or " + advice
+		}
+		return Usagef("%s takes %s, got %d argument(s): %s", shortPath(cmd), cmp.Or(text, "no arguments"), len(args), advice)
 	}
 }
 
@@ -69,6 +73,7 @@ func flagError(cmd *cobra.Command, err error) error {
 	if errors.Is(err, pflag.ErrHelp) {
 		return err
 	}
+	advice, forData := seeHelp(cmd), mayBeData(cmd, err)
 	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		err = fmt.Errorf("invalid argument %s for \"--%s\" flag: %w", input.Quote(invalid.GetValue()), invalid.GetFlag().Name, invalid.Unwrap())
 	}
@@ -78,15 +83,31 @@ func flagError(cmd *cobra.Command, err error) error {
 	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
 		if unknown.GetSpecifiedShortnames() != "" {
 			err = fmt.Errorf("unknown shorthand flag: -%s", unknown.GetSpecifiedName())
-			if strings.ContainsAny(unknown.GetSpecifiedName(), "0123456789.") {
-				return Usagef("%s: %v: put -- before an argument that begins with a minus", shortPath(cmd), err)
-			}
 		}
 		if near := nearestFlag(cmd.Flags(), unknown.GetSpecifiedName()); near != "" {
-			return Usagef("%s: %v: did you mean --%s?", shortPath(cmd), err, near)
+			advice = "did you mean --" + near + "?"
 		}
 	}
-	return Usagef("%s: %v: see %q", shortPath(cmd), err, cmd.CommandPath()+" --help")
+	if forData {
+		advice = dashAdvice + ", or " + advice
+	}
+	return Usagef("%s: %v: %s", shortPath(cmd), err, advice)
+}
+
+const dashAdvice = "put -- before an argument that begins with a minus, after all flags"
+
+func seeHelp(cmd *cobra.Command) string { return fmt.Sprintf("see %q", cmd.CommandPath()+" --help") }
+
+// mayBeData reports whether the word that pflag has refused may be meant as an argument. The name of
+// a real flag counts only while an argument is missing.
+func mayBeData(cmd *cobra.Command, err error) bool {
+	_, unknown := errors.AsType[*pflag.NotExistError](err)
+	_, malformed := errors.AsType[*pflag.InvalidSyntaxError](err)
+	if unknown || malformed {
+		return len(strings.Fields(cmd.Use)) > 1 && !cmd.HasSubCommands()
+	}
+	argumentsSoFar := cmd.Flags().Args()
+	return len(argumentsSoFar) < len(strings.Fields(cmd.Use)[1:])
 }
 
 // shortPath returns the name of a command without the name of the program, which stands before

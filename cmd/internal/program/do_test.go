@@ -47,6 +47,8 @@ func TestOneProgramSendsAndShowsEverything(t *testing.T) {
 		{"", "set job other", "0 OK\n"},
 		{"", "lock job --wait 0 -- true", "1 raftcask: the lock \"job\" is taken, so the command did not run\n"},
 		{"", "set n -5", "2 raftcask: set: unknown shorthand flag: -5: put -- before"},
+		{"", "set options -- -Xmx2g", "0 OK\n"},
+		{"", "get options", "0 -Xmx2g"},
 	} {
 		got := run(step.stdin, strings.Fields(step.line)...)
 		if got != step.want && (strings.HasSuffix(step.want, "\n") || !strings.HasPrefix(got, step.want)) {
