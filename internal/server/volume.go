@@ -2,8 +2,12 @@ package server
 
 import (
 	"cmp"
+	"path/filepath"
+	"testing"
 
+	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/internal/sys/bytesize"
+	"github.com/raftcask/raftcask/internal/sys/machine"
 )
 
 // DefaultSegmentBytes and DefaultSnapshotBytes are for volumes of 4 GiB and more. On a smaller one
@@ -65,4 +69,15 @@ func (s *Server) fitVolume() {
 		s.log.Warn("the volume is too small for these settings: once it is full, it may stay full; enlarge it, or lower --segment-bytes, --snapshot-bytes and --max-value-bytes",
 			"volume", bytesize.Human(size), "needed", bytesize.Human(needed+needed/4))
 	}
+}
+
+// volatileStorage returns the kind of storage if the store or the votes are kept only in memory. It
+// returns "" for the nodes of "raftcask dev" and of Go tests, whose data is meant to be lost.
+func (c *Config) volatileStorage() string {
+	embeddedInTest, simulated := c.guest && testing.Testing(), c.Host.Usage != nil
+	if c.Dev || embeddedInTest || simulated {
+		return ""
+	}
+	group := datadir.Group(c.DataDir) // each level may be a volume of its own
+	return cmp.Or(machine.Volatile(c.DataDir), machine.Volatile(group), machine.Volatile(filepath.Join(group, "cask")))
 }

@@ -23,6 +23,8 @@ type Vitals struct {
 	Clients      Use   `json:"clients"`
 	// ClientsWanted is --max-clients, if the node has lowered it for lack of file descriptors.
 	ClientsWanted int `json:"clients_wanted,omitempty"`
+	// Volatile is the kind of storage, such as tmpfs, if the data is kept only in memory.
+	Volatile string `json:"volatile,omitempty"`
 	// ScarceMemory is the free memory, if that is so little that large commands take turns.
 	ScarceMemory int64 `json:"scarce_memory_bytes,omitempty"`
 
@@ -55,6 +57,15 @@ type Vitals struct {
 	Certificates []Certificate `json:"certificates,omitempty"`
 	// CertificateFlaws say what others would refuse in the certificates, apart from their dates.
 	CertificateFlaws []string `json:"certificate_flaws,omitempty"`
+}
+
+// VolatileData returns the warning for a value of Vitals.Volatile, or "".
+func VolatileData(storage string) (problem, remedy string) {
+	if storage == "" {
+		return "", ""
+	}
+	return "the data directory is on " + storage + ", which is kept in memory, so a reboot loses all data of the node",
+		"Stop the node, move the directory to a disk, and name it with --data."
 }
 
 // Ignored says what overrides a setting or a file, and how to apply it.

@@ -90,6 +90,7 @@ func TestFindings(t *testing.T) {
 		{"some zones", and(n2(func(n *node) { n.Zone = "b" }), func(v *Answer) { v.PreferredZone = "b" }), []string{
 			"note zones [n1 n3] has no zone", "note zones [] n1 leads outside the preferred zone b",
 		}},
+		{"data in memory", n2(func(n *node) { n.Vitals.Volatile = "tmpfs" }), []string{"action syncs [n2] the data directory is on tmpfs"}},
 		{"a full disk", n2(func(n *node) { n.Problem = "its disk is full" }), []string{"action nodes [n2] its disk is full -> Enlarge"}},
 		{"damage", n2(func(n *node) { n.Problem = "it has damaged data" }), []string{"action nodes [n2] it has damaged data -> Check the disk"}},
 		{"behind", n2(func(n *node) { n.Problem = "9999 entries behind" }), []string{"action nodes [n2] 9999 entries behind -> A node that was away"}},

@@ -50,6 +50,13 @@ func aheadOf(offset time.Duration) string {
 
 func (e *exam) syncs() string {
 	for _, n := range e.measured {
+		if problem, remedy := vitals.VolatileData(n.Vitals.Volatile); problem != "" {
+			status := Note // a node on loopback may be an experiment
+			if n.Vitals.OnNetwork {
+				status = Action
+			}
+			e.add(status, n.ID, problem, remedy)
+		}
 		if r := n.Vitals.Recent; r.SlowSyncs >= minSlowSyncs && r.SlowSyncs*100 > r.Syncs {
 			e.add(Action, n.ID, fmt.Sprintf("%d of the last %d syncs took more than %v", r.SlowSyncs, r.Syncs, vitals.SlowSync),
 				"Writes wait for syncs. Give the node an SSD of its own, or a volume with more IOPS.")
