@@ -4,6 +4,7 @@ import (
 	"net"
 
 	"github.com/raftcask/raftcask/internal/server/admin/doctor"
+	"github.com/raftcask/raftcask/internal/sys/network"
 	"github.com/raftcask/raftcask/internal/web"
 	"github.com/raftcask/raftcask/internal/web/console"
 	"github.com/raftcask/raftcask/internal/web/consul"
@@ -20,8 +21,10 @@ func (s *Server) openRoutes() *web.Router {
 		Dispatcher: s.dispatcher, Local: resp.Local, MaxConns: s.cfg.MaxClients,
 		NeedCertificate: s.cfg.ClientTLS.CA != "", Open: s.cfg.HTTPAPI == "open", Names: s.hostNames,
 	}
-	if addr, ok := s.resp.Addr().(*net.TCPAddr); ok {
-		cfg.RedisIP = addr.IP
+	for _, addr := range network.AddrsOf(s.resp.Addr()) {
+		if tcp, ok := addr.(*net.TCPAddr); ok {
+			cfg.RedisIPs = append(cfg.RedisIPs, tcp.IP)
+		}
 	}
 	d := web.New(cfg)
 	console.Mount(d, console.Config{

@@ -42,6 +42,19 @@ type login struct {
 	local, certified bool
 }
 
+// reachesRedisPort reports whether a client of another machine, whose request has arrived at own,
+// could connect to the Redis port too.
+func (c *Config) reachesRedisPort(r *http.Request, own *net.TCPAddr) bool {
+	if len(c.RedisIPs) == 0 || slices.ContainsFunc(c.RedisIPs, net.IP.IsUnspecified) {
+		return true
+	}
+	if own == nil {
+		return false
+	}
+	throughLocalProxy := own.IP.IsLoopback() && proxied(r)
+	return !throughLocalProxy && slices.ContainsFunc(c.RedisIPs, own.IP.Equal)
+}
+
 // admit makes the checks of the package comment, and sets v.Client.
 func (v *Request) admit() *refusal {
 	r, c, cfg := v.R, v.conn, &v.conn.router.cfg
@@ -52,7 +65,7 @@ func (v *Request) admit() *refusal {
 	switch {
 	case cfg.NeedCertificate && !who.certified:
 		return errCertificate
-	case !who.local && cfg.RedisIP != nil && !cfg.RedisIP.IsUnspecified() && (own == nil || !cfg.RedisIP.Equal(own.IP) || own.IP.IsLoopback() && proxied(r)):
+	case !who.local && !cfg.reachesRedisPort(r, own):
 		return errAddress
 	case fromOtherSite(r):
 		return errOtherSite

@@ -56,8 +56,8 @@ type Config struct {
 	// MaxConns limits the connections that have logged in.
 	MaxConns int
 
-	// RedisIP is the address on which the Redis port listens. Nil or unspecified: all addresses.
-	RedisIP net.IP
+	// RedisIPs are the addresses on which the Redis port listens. None, or an unspecified one: all.
+	RedisIPs []net.IP
 	// NeedCertificate says that the Redis port demands a client certificate.
 	NeedCertificate bool
 	// Open lets the dispatcher alone decide about clients of other machines that need no password.

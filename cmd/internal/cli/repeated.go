@@ -35,6 +35,9 @@ func WarnOfRepeats(cmd *cobra.Command, args []string) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if values := slices.Compact(given[f]); len(values) > 1 && !addsUp(f) {
 			Say(&warnings, "warning: --%s takes one value, so only the last one counts: %s", f.Name, input.Quote(values[len(values)-1]))
+			if f.Value.Type() == flagset.AddressesKind {
+				Say(&warnings, "to listen on several addresses, separate them by commas")
+			}
 		}
 	})
 	if warnings.Len() == 0 {

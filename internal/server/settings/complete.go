@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/sys/flagset"
+	"github.com/raftcask/raftcask/internal/sys/network"
 )
 
 // Complete checks the settings, and fills in those that depend on others. The function getenv has
@@ -83,7 +84,12 @@ func (o *Options) warnOfJoinPorts() {
 		_, port, _ := net.SplitHostPort(addr) // the flags have checked it
 		return port
 	}
-	purposes := map[string]string{portOf(o.Resp.Bind): "Redis", portOf(o.HTTP.Bind): "HTTP", portOf(o.Peer.Bind): "peer"}
+	purposes := map[string]string{portOf(o.Peer.Bind): "peer"}
+	for purpose, list := range map[string]string{"Redis": o.Resp.Bind, "HTTP": o.HTTP.Bind} {
+		for _, addr := range network.Split(list) {
+			purposes[portOf(addr)] = purpose
+		}
+	}
 	for _, addr := range o.Join {
 		if port := portOf(addr); purposes[port] != "" && port != portOf(o.Gossip.Bind) {
 			o.Warnf("--join %s: %s is this node's %s port, and join takes gossip addresses; this node's gossip port is %s", addr, port, purposes[port], portOf(o.Gossip.Bind))

@@ -18,7 +18,7 @@ func (o *Options) registerEtcd(f *pflag.FlagSet) {
 	e := &o.Etcd
 	e.ProgressInterval, e.History = etcd.DefaultProgressInterval, time.Hour
 	e.MaxRequestBytes, e.MaxTxnOps = etcd.DefaultMaxRequestBytes, etcd.DefaultMaxTxnOps
-	f.Var(flagset.OptionalHostPort(&e.Bind), "etcd-addr", "where clients of etcd's API connect, by gRPC or JSON (default: nowhere; docs/from-etcd.md)")
+	f.Var(flagset.Addresses(&e.Bind, flagset.OptionalHostPort), "etcd-addr", "where clients of etcd's API connect, by gRPC or JSON (default: nowhere; docs/from-etcd.md)")
 	f.Var(flagset.Advertised(&e.Advertise), "etcd-advertise", "address of that port as clients reach it (default: --etcd-addr, or the host of the RESP port)")
 	f.Var(flagset.Duration(&e.ProgressInterval), "etcd-progress-interval", "interval of progress notifications for idle watches of etcd's API that request them")
 	f.Var(flagset.WaitTime(&e.History), "etcd-history", "how long old revisions of etcd's keys stay; 0 or forever: until a client compacts them; should be the same on all nodes")

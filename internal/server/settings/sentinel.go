@@ -15,7 +15,7 @@ const maxSentinelNameBytes = 255
 func (o *Options) registerSentinel(f *pflag.FlagSet) {
 	s := server.SentinelOf(&o.Config)
 	s.Name = server.DefaultSentinelName
-	f.Var(flagset.OptionalHostPort(&s.Bind), "sentinel-addr", "where the node answers as a Redis Sentinel, usually on port 26379 (default: nowhere; docs/clients.md)")
+	f.Var(flagset.Addresses(&s.Bind, flagset.OptionalHostPort), "sentinel-addr", "where the node answers as a Redis Sentinel, usually on port 26379 (default: nowhere; docs/clients.md)")
 	f.Var(flagset.Advertised(&s.Advertise), "sentinel-advertise", "address of that port as clients reach it (default: --sentinel-addr, or the host of the RESP port)")
 	f.Var(flagset.Name(&s.Name), "sentinel-name", "`name` of the master for clients of Redis Sentinel, of up to 255 characters; must be the same on all nodes")
 }

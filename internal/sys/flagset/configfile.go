@@ -97,7 +97,7 @@ func loadKey(flags *pflag.FlagSet, key string, value *yaml.Node) error {
 	if !isSetting(f) || key == ConfigFlag {
 		return unknownKey(flags, key)
 	}
-	several := f.Value.Type() == ListKind
+	several := f.Value.Type() == ListKind || f.Value.Type() == AddressesKind
 	var list []string
 	var err error
 	if value.Alias != nil {
@@ -109,7 +109,7 @@ func loadKey(flags *pflag.FlagSet, key string, value *yaml.Node) error {
 		err = value.Decode(&list)
 	}
 	switch {
-	case err != nil && several:
+	case err != nil && several, f.Value.Type() == AddressesKind && value.Tag == nullTag:
 		return fmt.Errorf("%s needs one value or a list of values", key)
 	case !several && (err != nil || len(list) > 1 || value.Tag == nullTag):
 		return fmt.Errorf("%s takes one value", key)

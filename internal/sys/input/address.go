@@ -31,6 +31,9 @@ var (
 // that is empty. The host may be empty, and the port 0.
 func HostPort(text, defaultPort string) (string, error) {
 	text = Trim(text)
+	if strings.Contains(text, ",") {
+		return "", fmt.Errorf("takes one address, which %w", errHostPort)
+	}
 	host, port, err := net.SplitHostPort(text)
 	if err != nil {
 		if defaultPort == "" || endsInPort.MatchString(text) {

@@ -57,8 +57,11 @@ func Track(n Network) *Sockets {
 // Untracked returns the network that Track was given.
 func (s *Sockets) Untracked() Network { return s.inner }
 
-// Listen implements Network.
+// Listen implements Network. It also takes a list (see Split), and then the listener's Addr is Addrs.
 func (s *Sockets) Listen(ctx context.Context, addr string) (net.Listener, error) {
+	if addrs := Split(addr); len(addrs) > 1 {
+		return listenOnAll(ctx, s, addrs)
+	}
 	inner, err := OrMachine(s.inner, s.keepAlive).Listen(ctx, addr)
 	if err != nil {
 		return nil, err

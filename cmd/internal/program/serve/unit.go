@@ -175,8 +175,10 @@ func (o *serveOptions) places() systemd.Places {
 	if o.AuditLog != "" {
 		p.AuditLog = settings.Absolute(o.AuditLog)
 	}
-	if strings.HasPrefix(o.ClientTLS.PlainAddr, "unix://") {
-		p.Socket, _, _ = network.ParseUnix(o.ClientTLS.PlainAddr) // the flag has checked it
+	for _, addr := range network.Split(o.ClientTLS.PlainAddr) {
+		if network.IsUnix(addr) {
+			p.Socket, _, _ = network.ParseUnix(addr) // the flag has checked it
+		}
 	}
 	return p
 }

@@ -10,13 +10,19 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch/setting"
 	"github.com/raftcask/raftcask/internal/server/admin/topology"
+	"github.com/raftcask/raftcask/internal/sys/network"
 )
 
 // Settings returns what CONFIG GET shows, under the names that clients and tools expect.
 func (s *Reporter) Settings() []describe.Param {
-	host, port := topology.SplitAddr(s.Port.Addr().String())
+	var hosts []string
+	for _, addr := range network.AddrsOf(s.Port.Addr()) {
+		host, _ := topology.SplitAddr(addr.String())
+		hosts = append(hosts, host)
+	}
+	_, port := topology.SplitAddr(s.Port.Addr().String())
 	immutable := section("",
-		"availability-zone", s.Zone, "bind", host, "cluster-enabled", "no", "databases", strconv.Itoa(keyspace.Databases), "dir", s.DataDir, "io-threads", "1", "port", strconv.Itoa(port))
+		"availability-zone", s.Zone, "bind", strings.Join(hosts, " "), "cluster-enabled", "no", "databases", strconv.Itoa(keyspace.Databases), "dir", s.DataDir, "io-threads", "1", "port", strconv.Itoa(port))
 	const durable, noEviction = "every write is in the log on disk before its reply", "values are on disk, and no key is ever evicted"
 	// Any other value would promise something untrue.
 	fixed := []describe.Param{
