@@ -94,7 +94,7 @@ func (n *Node) whyNotFresh() string {
 	case seeker != "":
 		return fmt.Sprintf("is probed by %s, whose cluster has a member at this address", datadir.NameOf(seeker))
 	case len(silent) > 0:
-		return fmt.Sprintf("gets no answer from %s, where a cluster may exist; start all nodes of --join", strings.Join(silent, ", "))
+		return fmt.Sprintf("gets no answer from %s, where a cluster may exist; start all nodes of --join, and check their --gossip-addr", strings.Join(silent, ", "))
 	}
 	return ""
 }
@@ -150,7 +150,7 @@ func (b *bootstrapper) proposeAll(ctx context.Context, nodes int) error {
 	for _, id := range others {
 		a, err := ask(ctx, b.send, id, freshRequest{})
 		if err != nil {
-			return fmt.Errorf("ask %s: %w", datadir.NameOf(id), err)
+			return fmt.Errorf("ask %s: %w; if it runs, check its --peer-addr and --peer-advertise", datadir.NameOf(id), err)
 		}
 		if !a.OK {
 			return fmt.Errorf("%s %s", datadir.NameOf(id), a.Reason)

@@ -14,7 +14,6 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cluster/datadir"
-	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
@@ -95,49 +94,9 @@ func TestPortInUseLeavesNothingBehind(t *testing.T) {
 	}
 }
 
-// TestNodeThatStartsBeforeItsNetworkWaits: after a power failure, a machine may start before its
-// network. Before this was fixed, its node told the others that it was at 127.0.0.1, where they
-// could not reach it, until somebody restarted it.
-func TestNodeThatStartsBeforeItsNetworkWaits(t *testing.T) {
-	vtime.Test(t, func(t *testing.T) {
-		looks := 0
-		own := func() (string, error) {
-			if looks++; looks < 5 {
-				return "", fmt.Errorf("%w: %w", errNoNetwork, syscall.ENETUNREACH)
-			}
-			return "10.0.0.1", nil
-		}
-		if host, err := awaitHost(t.Context(), slog.New(slog.DiscardHandler), own); err != nil || host != "10.0.0.1" || looks != 5 {
-			t.Errorf("%s after %d looks, %v", host, looks, err)
-		}
-	})
-}
-
-// TestNodeIsReachedWhereItReachesTheOthers: three machines had public addresses and Docker. Before
-// this was fixed, each node told the others that it was at 172.17.0.1, the private address that
-// Docker gives to every machine. After a restart of all nodes there was no leader any more.
-func TestNodeIsReachedWhereItReachesTheOthers(t *testing.T) {
-	addrs, err := net.InterfaceAddrs()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, a := range addrs {
-		own := a.(*net.IPNet).IP
-		if !own.IsGlobalUnicast() {
-			continue
-		}
-		if got, err := ownHost([]string{"127.0.0.1:1", net.JoinHostPort(own.String(), "1")}); err != nil || got != own.String() {
-			t.Errorf("the others are reached from %s, and are told %s, %v", own, got, err)
-		}
-	}
-}
-
 func TestAdvertisedAddress(t *testing.T) {
 	actual := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 4321}
-	own, err := ownHost(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	const own = "10.0.0.1"
 	for _, tc := range []struct {
 		addr Address
 		want string

@@ -66,7 +66,7 @@ func (s *Server) listenEtcd(ctx context.Context, write func(context.Context, []c
 		if host, _, _ := net.SplitHostPort(s.advertised.resp); !Loopback(s.advertised.resp) {
 			return host, nil // the certificate has this name
 		}
-		return awaitHost(ctx, s.log, func() (string, error) { return ownHost(s.cfg.Join) })
+		return s.ownHost(ctx)
 	})
 	if s.etcd.url = "http://" + addr; s.clientTLS != nil {
 		s.etcd.url = "https://" + addr

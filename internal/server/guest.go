@@ -175,7 +175,7 @@ func (s *Server) initCluster(ctx context.Context) {
 			s.lacks.Store(nil)
 			return
 		}
-		s.lacks.Store(&result.Message)
+		s.lacks.Store(new(cmp.Or(s.reach.describeObstacle(), result.Message)))
 	}
 }
 

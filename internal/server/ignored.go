@@ -43,6 +43,8 @@ type settingsWatch struct {
 	atStart map[string]string // the values of CONFIG GET
 	found   []vitals.Ignored
 
+	unreached int // see unreachedLooks
+
 	// Checking a password takes tens of milliseconds, so it is repeated only after a change.
 	checked  [2]string // the password, and the hashes of the user
 	accepted bool
@@ -56,7 +58,9 @@ func (s *Server) newSettingsWatch(users *accounts.Accounts, params func() []desc
 	for _, param := range params() {
 		w.atStart[param.Name] = param.Value
 	}
-	s.ignored.Store(&s.cfg.Sources.Ignored)
+	w.found = slices.Clone(s.cfg.Sources.Ignored)
+	w.lookAtReachability()
+	s.ignored.Store(new(w.found))
 	return w
 }
 
@@ -64,6 +68,7 @@ func (w *settingsWatch) run(ctx context.Context) {
 	for wait.Tick(ctx, settingsEvery) {
 		before := w.found
 		w.found = slices.Clone(w.cfg.Sources.Ignored)
+		w.lookAtReachability()
 		w.lookAtFiles()
 		w.lookAtPassword()
 		w.lookAtCluster(ctx)

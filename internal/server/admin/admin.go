@@ -37,7 +37,8 @@ type Commands struct {
 	Executor *executor.Executor
 
 	MaxValueBytes int
-	Stopping      func() bool // reports whether the node has begun to stop
+	Stopping      func() bool   // reports whether the node has begun to stop
+	Obstacle      func() string // returns why other nodes cannot reach this one, or ""
 
 	following sync.Map     // the connections that have sent RAFTCASK BACKUP-FOLLOW; true after BACKUP-DONE
 	profiling atomic.Bool  // a profile is being made

@@ -153,6 +153,9 @@ func (s *Commands) initCluster(ctx context.Context, args [][]byte) (any, error) 
 		return nil, err
 	}
 	result, err := s.Node.Init(ctx, nodes)
+	if obstacle := s.Obstacle(); obstacle != "" && !result.Done {
+		result.Message = obstacle + " (" + result.Message + ")"
+	}
 	return result, changeError(err)
 }
 

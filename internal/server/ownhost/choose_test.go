@@ -1,0 +1,118 @@
+package ownhost
+
+import (
+	"errors"
+	"log/slog"
+	"net"
+	"net/netip"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
+	"github.com/raftcask/raftcask/internal/sys/machine"
+	"github.com/raftcask/raftcask/internal/sys/native"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
+)
+
+var (
+	public  = machine.Address{Prefix: netip.MustParsePrefix("203.0.113.1/24"), Interface: "eth0"}
+	private = machine.Address{Prefix: netip.MustParsePrefix("10.0.0.1/24"), Interface: "eth1"}
+	moved   = machine.Address{Prefix: netip.MustParsePrefix("10.9.0.1/32"), Interface: "eth1"}
+	ipv6    = machine.Address{Prefix: netip.MustParsePrefix("2001:db8::1/64"), Interface: "eth1"}
+	docker  = machine.Address{Prefix: netip.MustParsePrefix("172.17.0.1/16"), Interface: "docker0", Internal: true}
+
+	errNoName = errors.New("no such host")
+)
+
+func has(own ...machine.Address) []machine.Address { return own }
+func near(a machine.Address) []route               { return []route{{a, a.Addr().Next()}} }
+func far(a machine.Address) []route                { return []route{{a, netip.MustParseAddr("198.51.100.1")}} }
+func tried(a machine.Address) record               { return record{a.Addr(), a.Interface, false} }
+func worked(a machine.Address) record              { return record{a.Addr(), a.Interface, true} }
+
+func TestNodeAdvertisesWhatOthersReach(t *testing.T) {
+	all, atBridge := has(public, private, docker), []route{{docker, docker.Addr()}}
+	for name, tc := range map[string]struct {
+		facts Facts
+		want  machine.Address
+		waits bool
+	}{
+		"rented server":            {Facts{own: has(docker, public)}, public, false},
+		"only IPv6":                {Facts{own: has(docker, ipv6)}, ipv6, false},
+		"only a bridge":            {Facts{own: has(docker)}, docker, false},
+		"private network":          {Facts{own: all}, private, false},
+		"join decides":             {Facts{own: all, seeds: far(public)}, public, false},
+		"others in containers":     {Facts{own: all, seeds: near(docker)}, docker, false},
+		"no route":                 {Facts{own: has(docker), seedErr: native.ErrNoRoute}, machine.Address{}, true},
+		"late names, one network":  {Facts{own: has(public, ipv6, docker), seedErr: errNoName}, public, false},
+		"late names, two networks": {Facts{own: all, seedErr: errNoName}, private, true},
+		"late names, member":       {Facts{own: all, seedErr: errNoName, last: worked(public)}, public, false},
+		"late names, upgrade":      {Facts{own: all, seedErr: errNoName, members: far(public)}, public, false},
+		"upgrade":                  {Facts{own: all, members: near(public)}, private, false},
+		"upgrade from a bridge":    {Facts{own: has(public, docker), members: append(atBridge, far(public)...)}, public, false},
+		"upgrade on one machine":   {Facts{own: has(public, docker), members: atBridge}, docker, false},
+		"wrong guess":              {Facts{own: all, members: near(public), last: tried(private)}, public, false},
+		"right guess":              {Facts{own: all, members: near(public), last: worked(private)}, private, false},
+		"new interface":            {Facts{own: all, last: tried(public)}, public, false},
+		"late route":               {Facts{own: all, seeds: far(public), last: worked(private)}, private, false},
+		"changed join":             {Facts{own: all, seeds: near(private), last: worked(public)}, private, false},
+		"late interface":           {Facts{own: has(public, ipv6), members: far(public), last: worked(private)}, public, true},
+		"late network, alone":      {Facts{own: has(docker), last: tried(public)}, docker, true},
+		"new lease":                {Facts{own: has(moved), members: far(moved), last: worked(private)}, moved, false},
+		"new machine":              {Facts{own: has(public), members: near(public), last: worked(private)}, public, false},
+		"recovered elsewhere":      {Facts{own: has(public), last: worked(private)}, public, false},
+	} {
+		tc.facts.knowsMembers = len(tc.facts.members) > 0
+		if got := tc.facts.Choose(); got.Host != tc.want.Addr() || (got.Doubt != "") != tc.waits {
+			t.Errorf("%s: got %v (%s), with the doubt %q", name, got.Host, got.Reason, got.Doubt)
+		}
+	}
+}
+
+func TestNodeThatStartsBeforeItsNetworkWaits(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		for namesAfter, want := range map[time.Duration]machine.Address{doubtTimeout / 2: public, 2 * doubtTimeout: private} {
+			online := time.Now().Add(5 * doubtTimeout)
+			got, err := Await(t.Context(), slog.New(slog.DiscardHandler), func() (Facts, error) {
+				switch since := time.Since(online); {
+				case since < 0:
+					return Facts{seedErr: native.ErrNoRoute}, nil
+				case since < namesAfter:
+					return Facts{own: has(public, private), seedErr: errNoName}, nil
+				}
+				return Facts{own: has(public, private), seeds: near(public)}, nil
+			})
+			if err != nil || got.Host != want.Addr() {
+				t.Errorf("names after %v: got %v, %v", namesAfter, got.Host, err)
+			}
+		}
+	})
+}
+
+func TestGuessDoesNotReplaceAWorkingAddress(t *testing.T) {
+	fs, dir := vfs.OS(), t.TempDir()
+	for i, start := range []struct {
+		own     machine.Address
+		reached bool
+		want    record
+	}{{private, false, tried(private)}, {private, true, worked(private)}, {public, false, worked(private)}, {public, true, worked(public)}} {
+		choice := Facts{own: has(start.own), last: readHint[record](fs, dir, recordFile)}.Choose()
+		err := choice.Save(fs, dir, start.reached)
+		if got := readHint[record](fs, dir, recordFile); err != nil || got != start.want {
+			t.Errorf("start %d: got %v, %v", i, got, err)
+		}
+	}
+}
+
+func TestNodeIsReachedWhereItReachesTheOthers(t *testing.T) {
+	addrs, err := machine.Addresses()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, own := range addrs {
+		facts, err := Gather(t.Context(), vfs.OS(), t.TempDir(), []string{"127.0.0.1:1", net.JoinHostPort(own.Addr().String(), "1")})
+		if got := facts.Choose().Host; err != nil || got != own.Addr() {
+			t.Errorf("the others are reached from %s, and are told %s, %v", own, got, err)
+		}
+	}
+}

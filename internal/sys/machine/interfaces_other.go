@@ -1,0 +1,8 @@
+//go:build !linux
+
+package machine
+
+// On these systems, only the name of an interface tells where it leads.
+
+func isolatedBridges() map[int]bool { return nil }
+func defaultRoutes() map[int]bool   { return nil }
