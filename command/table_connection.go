@@ -45,7 +45,7 @@ var connectionRows = []*Spec{
 	row("readonly", 1, Connection, session, noKeys, "cluster", "3.0.0", "", "Accepted: every node answers reads, always with up-to-date data.", nil, in("connection"), differs("Reads stay linearizable; see RAFTCASK READMODE.")),
 	row("readwrite", 1, Connection, session, noKeys, "cluster", "3.0.0", "", "Undo READONLY.", nil, in("connection")),
 	row("asking", 1, Connection, "fast", noKeys, "cluster", "3.0.0", "", "Accepted: no node sends clients elsewhere with ASK.", nil, in("connection"), differs("It has no effect.")),
-	row("monitor", 1, Connection, "admin noscript loading stale", noKeys, "server", "1.0.0", "", "Show what the clients of this node send, until this client sends anything.", nil, NotInTransaction, ReadsEverything, differs("It shows the clients of one node, and the user must be allowed to read all keys.")),
+	row("monitor", 1, Connection, "admin noscript loading stale", noKeys, "server", "1.0.0", "", "Show what the clients of this node send, until RESET.", nil, NotInTransaction, ReadsEverything, differs("It shows the clients of one node, and the user must be allowed to read all keys.")),
 	explained(container(row("slowlog", -2, Connection, "", noKeys, "server", "2.2.12", "subcommand [argument ...]", "Tell which commands took long.", nil),
 		row("slowlog|get", -2, Connection, admin, noKeys, "server", "2.2.12", "[count]", "List the latest commands that took longer than slowlog-log-slower-than (in µs).", nil, differs("Only a user who may read all keys sees the arguments.")),
 		row("slowlog|len", 2, Connection, admin, noKeys, "server", "2.2.12", "", "Count the commands in the list of slow commands.", nil),

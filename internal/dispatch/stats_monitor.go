@@ -21,8 +21,8 @@ type monitors struct {
 	hear map[*Client]func(command.Reply) // guarded by mu
 }
 
-// Monitor answers MONITOR. Until Close, other goroutines call hear with a line for each command of
-// any client. hear must not block.
+// Monitor answers MONITOR. Until Reset or Close, other goroutines call hear with a line for each
+// command of any client. hear must not block.
 func (c *Client) Monitor(r Request, hear func(line command.Reply)) {
 	c.owns(&r)
 	if r.call.Spec.Name != "monitor" {

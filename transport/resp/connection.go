@@ -104,9 +104,10 @@ func (c *session) connection(r dispatch.Request) {
 		c.listener.Reset()
 		c.listener.Quick.Store(false)
 		c.caching = caching{}
+		c.client.Reset() // no line of MONITOR arrives after this
+		c.monitor = nil
 		_, dropped, _ := c.conn.takeMessages()
 		c.client.Memory.Take(-dropped)
-		c.client.Reset()
 		c.profile.change(func(info *clientInfo) { info.name, info.proto, info.db = "", 2, 0 })
 		c.replyIn(command.Simple("RESET"), 2)
 	case "monitor":
@@ -118,6 +119,10 @@ func (c *session) connection(r dispatch.Request) {
 		c.reply(command.OK())
 	}
 }
+
+// errMonitoring answers data commands after MONITOR. The text is that of Redis, which counts a
+// monitor as a replica.
+var errMonitoring = command.Err("ERR Replica can't interact with the keyspace")
 
 // errNowhere answers data commands after a refused SELECT. Otherwise clients that ignore the
 // refusal would overwrite keys of database 0.

@@ -302,9 +302,24 @@ func TestMonitorShowsWhatOthersSend(t *testing.T) {
 			t.Errorf("got %q, want %s", got, want)
 		}
 	}
-	m.send("QUIT\r\n")
+	m.ask("QUIT", "+OK\r\n")
 	m.expectEnd()
 	dial(t, srv).ask("MONITOR", "+OK\r\n") // the server must be able to close
+}
+
+func TestMonitorKeepsItsConnectionAtPingAndReset(t *testing.T) {
+	srv := start(t, Config{}, newFake())
+	m, other := dial(t, srv), dial(t, srv)
+	m.ask("MONITOR", "+OK\r\n")
+	m.ask("PING", "+PONG\r\n")
+	if got := m.next(); !strings.HasSuffix(got, "\"PING\"\r\n") {
+		t.Errorf("got %q, want the line for PING", got)
+	}
+	m.ask("SET k mine", "-ERR Replica can't interact with the keyspace\r\n")
+	m.ask("RESET", "+RESET\r\n")
+	other.ask("GET k", "$-1\r\n")
+	m.ask("SET k v", "+OK\r\n")
+	m.ask("GET k", "$1\r\nv\r\n")
 }
 
 // TestUserWhoIsOffHearsNothing: a client that has sent MONITOR or SUBSCRIBE often sends no further
