@@ -34,10 +34,31 @@ func TestSentinelPortGivesNoDataAndNoMessagesOfApplications(t *testing.T) {
 		time.Sleep(time.Second)
 		listener.send("PING").gets("pong")
 		for _, line := range []string{
-			"GET first", "ONCE s 1 DEL first", "RAFTCASK READ ANY GET first", "MONITOR", "CLIENT TRACKING ON BCAST", "CLIENT PAUSE 1", "ACL LIST",
+			"GET first", "ONCE s 1 DEL first", "RAFTCASK READ ANY GET first", "MONITOR", "CLIENT PAUSE 1", "ACL LIST",
 		} {
 			m.dialSentinel().send(line).gets("-ERR unknown")
 		}
+	})
+}
+
+// rueidis fails to connect if a Sentinel refuses CLIENT TRACKING.
+func TestSentinelPortAcceptsTrackingAndNamesNoKey(t *testing.T) {
+	t.Parallel()
+	withSentinels(t, func(r *rack) {
+		m := r.leader()
+		m.dialSentinel().send("CLIENT TRACKING ON OPTIN").gets("+OK")
+		tracker := m.dialSentinel()
+		id, err := tracker.send("CLIENT ID").in.ReadString('\n')
+		if err != nil {
+			r.t.Fatal(err)
+		}
+		redirected := "CLIENT TRACKING ON BCAST REDIRECT " + strings.Trim(id, ":\r\n")
+		m.dial().send(redirected).gets("-ERR The client ID")
+		tracker.send(redirected).gets("+OK")
+		tracker.send("SUBSCRIBE __redis__:invalidate").gets("subscribe")
+		m.dial().send("SET secret 1").gets("+OK")
+		time.Sleep(time.Second)
+		tracker.send("PING").gets("pong")
 	})
 }
 

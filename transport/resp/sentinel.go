@@ -18,8 +18,12 @@ var sentinelCommands = map[string][]string{
 	"auth": nil, "hello": nil, "ping": nil, "quit": nil, "command": nil,
 	"sentinel": nil, "info": nil, "role": nil,
 	"subscribe": nil, "unsubscribe": nil, "psubscribe": nil, "punsubscribe": nil, "publish": nil,
-	"acl":    {"whoami"},
-	"client": {"getname", "help", "id", "info", "kill", "list", "no-evict", "no-touch", "reply", "setinfo", "setname"},
+	"acl": {"whoami"},
+	"client": {
+		"capa", "getname", "help", "id", "info", "kill", "list", "no-evict", "no-touch", "reply", "setinfo", "setname",
+		// rueidis turns tracking on for every connection. The hub of this port hears of no keys.
+		"caching", "getredir", "tracking", "trackinginfo",
+	},
 }
 
 var errOnlyHello = command.Err("ERR Only HELLO messages are accepted by Sentinel instances.")

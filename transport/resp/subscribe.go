@@ -38,6 +38,9 @@ const syncTime = 500 * time.Millisecond
 // was sent. Commands that have arrived together share one round trip for that. It does not report
 // a failure, after which the client hears from a moment earlier than it has asked for.
 func (c *session) catchUp() {
+	if c.sentinel { // it hears nothing from the log, and must answer without a leader
+		return
+	}
 	if !c.listening.synced {
 		_ = c.sync()
 		c.listening.synced = true

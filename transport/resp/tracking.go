@@ -96,7 +96,7 @@ func (c *session) trackingOptions(args [][]byte) (t pubsub.Tracking, bad string)
 			case !ok:
 				return t, "value is not an integer or out of range"
 			}
-			if t.Redirect, t.RedirectID = c.srv.listenerOf(id), id; t.Redirect == nil {
+			if t.Redirect, t.RedirectID = c.listenerOf(id), id; t.Redirect == nil {
 				return t, "The client ID you want redirect to does not exist"
 			}
 		case command.IsWord(word, "PREFIX") && more:
@@ -125,14 +125,14 @@ func (c *session) trackingOptions(args [][]byte) (t pubsub.Tracking, bad string)
 
 var tooManyPrefixes = fmt.Sprintf("too many prefixes for one connection, the limit is %d", pubsub.MaxPrefixes)
 
-// listenerOf returns the listener of the connection with an id, or nil.
-func (s *Server) listenerOf(id int64) *pubsub.Listener {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if c := s.sessions[id]; c != nil {
-		return c.listener
+// listenerOf returns the listener of the connection with an id, or nil. It must share this
+// session's hub, and the Sentinel port has a hub of its own.
+func (c *session) listenerOf(id int64) *pubsub.Listener {
+	other := c.srv.session(id)
+	if other == nil || other.sentinel != c.sentinel {
+		return nil
 	}
-	return nil
+	return other.listener
 }
 
 // joinOptions checks new options against each other, and against the present ones, which may be
