@@ -108,9 +108,6 @@ func (d *drill) startProxies() error {
 	_, config, _ := strings.Cut(string(page), "```haproxy\n")
 	config, _, _ = strings.Cut(config, "```")
 	config = strings.Replace(config, "default-server", "default-server check-ssl verify none", 1)
-	for _, n := range d.cluster.Nodes {
-		config = strings.Replace(config, n.Host.Addr("8379"), n.HTTPAddr(), 1)
-	}
 	path := filepath.Join(d.dir, "haproxy.cfg")
 	if err := os.WriteFile(path, []byte(config), 0o600); err != nil {
 		return err

@@ -44,10 +44,13 @@ const (
 	nodePorts
 )
 
+// manualPorts are the ports of a node that has a machine to itself.
+var manualPorts = [nodePorts]int{respPort: 7379, httpPort: 8379, etcdPort: 2379, peerPort: 9379, gossipPort: 10379, sentinelPort: 26379}
+
 // Ports is how many ports a cluster takes, including those of one node that joins.
 const Ports = (nodes + 1) * nodePorts
 
-// Options describe a cluster. Bin, Dir and Port are required.
+// Options describe a cluster. Bin and Dir are required, and so is Port on loopback.
 type Options struct {
 	System System // the default is Raftcask
 	Bin    string
@@ -69,8 +72,8 @@ type Options struct {
 	Link     Link
 	Cuttable bool
 
-	// Machines, if set, puts each node on a server of this network instead of loopback. Endpoints
-	// connect from its last host. It excludes Link and Cuttable.
+	// Machines, if set, puts each node on a server of this network instead of loopback, with the
+	// ports of the manual. Endpoints connect from its last host. It excludes Link and Cuttable.
 	Machines *netns.Network
 
 	// Wrapper, if set, returns the command that runs Bin for a node, such as "docker run".

@@ -63,9 +63,6 @@ func (n *Node) Start() error {
 // Addr returns EtcdAddr for etcd, and RespAddr for the other systems.
 func (n *Node) Addr() string { return cmp.Or(n.RespAddr, n.EtcdAddr) }
 
-// HTTPAddr returns the address of the node's HTTP server.
-func (n *Node) HTTPAddr() string { return n.httpAddr }
-
 // Get returns a page of the node's HTTP server.
 func (n *Node) Get(path string) (string, error) {
 	e := n.Admin(n.httpAddr)
@@ -111,7 +108,14 @@ func (n *Node) url(addr string) string {
 	return "http://" + addr
 }
 
-func (n *Node) addr(kind int) string { return fmt.Sprint(n.ip(), ":", n.port+kind) }
+func (n *Node) addr(kind int) string { return fmt.Sprint(n.ip(), ":", n.portOf(kind)) }
+
+func (n *Node) portOf(kind int) int {
+	if n.machines != nil {
+		return manualPorts[kind]
+	}
+	return n.port + kind
+}
 
 func (n *Node) ip() string {
 	if n.machines != nil {

@@ -32,7 +32,7 @@ func newSecurity(o Options) (*security, error) {
 		return nil, err
 	}
 	var hosts []string
-	for h := range netns.Host(netns.Servers) {
+	for h := range netns.Host(netns.Hosts) { // any of them may be a load balancer
 		hosts = append(hosts, h.IP())
 	}
 	files, err := checklist.Write(o.Dir, hosts...)
@@ -82,7 +82,7 @@ func (s *security) etcdArgs(n *Node) []string {
 // redisArgs also defines the user, because Redis neither stores nor replicates ACL SETUSER.
 func (s *security) redisArgs(n *Node) []string {
 	args := []string{
-		"--port", "0", "--tls-port", strconv.Itoa(n.port + respPort), "--tls-replication", "yes", "--tls-auth-clients", "no",
+		"--port", "0", "--tls-port", strconv.Itoa(n.portOf(respPort)), "--tls-replication", "yes", "--tls-auth-clients", "no",
 		"--tls-cert-file", s.files.Cert, "--tls-key-file", s.files.Key, "--tls-ca-cert-file", s.files.CA,
 		"--requirepass", checklist.AdminPassword, "--masterauth", checklist.AdminPassword, "--user",
 	}

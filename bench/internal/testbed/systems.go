@@ -116,14 +116,14 @@ func (c *Cluster) etcdArgs(n *Node) []string {
 
 func (c *Cluster) redisArgs(n *Node) []string {
 	args := []string{
-		"--bind", n.ip(), "--port", strconv.Itoa(n.port + respPort), "--dir", n.Dir,
+		"--bind", n.ip(), "--port", strconv.Itoa(n.portOf(respPort)), "--dir", n.Dir,
 		"--appendonly", "yes", "--appendfsync", "always", "--save", "", "--repl-diskless-sync-delay", "0",
 	}
 	if c.security != nil {
 		args = append(args, c.security.redisArgs(n)...)
 	}
 	if primary := c.Nodes[0]; n != primary {
-		args = append(args, "--replicaof", primary.ip(), strconv.Itoa(primary.port+respPort))
+		args = append(args, "--replicaof", primary.ip(), strconv.Itoa(primary.portOf(respPort)))
 	}
 	return args
 }
