@@ -62,7 +62,7 @@ func sdkLock(db *client.Client, name string, ttl time.Duration) acquirer {
 }
 
 func openRedsync(s *settings, name string) (acquirer, error) {
-	// go-redis leaves a silent Sentinel only if all its tries there end within DialTimeout.
+	// These are the timeouts of docs/clients.md. Only subscribers need its keep-alives.
 	dialer := &tls.Dialer{NetDialer: &net.Dialer{Timeout: 500 * time.Millisecond}, Config: s.tls}
 	locks := redsync.New(goredis.NewPool(redis.NewFailoverClient(&redis.FailoverOptions{
 		MasterName: "mymaster", SentinelAddrs: s.Sentinels,

@@ -1,0 +1,107 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/raftcask/raftcask/bench/internal/machine"
+)
+
+const (
+	clientsPage = "clients.md"
+	tableBegin  = "<!-- made by make test-recipes -->\n"
+	tableEnd    = "<!-- end -->"
+)
+
+var (
+	codeBlock  = regexp.MustCompile("(?ms)^```\\w+\n(.*?)^```$")
+	markedLine = regexp.MustCompile(`.* (#|//) without TLS\n`)
+	notInLinks = regexp.MustCompile(`[^\w -]`)
+)
+
+// manual is the directory of the pages.
+type manual string
+
+// code has the blocks of a recipe's section.
+type code struct {
+	Plain string // the first block
+	TLS   string // the first block, with the second one in place of its marked line
+	Usage string // the third block, if any: a subscriber, or the variables for Consul's client
+}
+
+// section returns the text between a heading and the next one.
+func (m manual) section(page, heading string) (string, error) {
+	text, err := os.ReadFile(filepath.Join(string(m), page))
+	if err != nil {
+		return "", err
+	}
+	_, rest, found := strings.Cut(string(text), "## "+heading+"\n")
+	if !found {
+		return "", fmt.Errorf("%s lacks the heading %q", page, heading)
+	}
+	section, _, _ := strings.Cut(rest, "\n##")
+	return section, nil
+}
+
+func (m manual) code(r recipe) (code, error) {
+	section, err := m.section(r.page, r.heading)
+	if err != nil {
+		return code{}, err
+	}
+	blocks := codeBlock.FindAllStringSubmatch(section, -1)
+	if len(blocks) < 2 || !markedLine.MatchString(blocks[0][1]) {
+		return code{}, fmt.Errorf(`%s: %q needs a line with the comment "without TLS", and a block that replaces it`, r.page, r.heading)
+	}
+	c := code{Plain: blocks[0][1], TLS: markedLine.ReplaceAllLiteralString(blocks[0][1], blocks[1][1])}
+	if len(blocks) > 2 {
+		c.Usage = blocks[2][1]
+	}
+	return c, nil
+}
+
+func (m manual) writeTable(table string) error {
+	path := filepath.Join(string(m), clientsPage)
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	before, rest, _ := strings.Cut(string(text), tableBegin)
+	_, after, found := strings.Cut(rest, tableEnd)
+	if !found {
+		return fmt.Errorf("%s has no place for the table", path)
+	}
+	return os.WriteFile(path, []byte(before+tableBegin+table+tableEnd+after), 0o644)
+}
+
+func pauseTable(applications []*application, m machine.Machine) string {
+	var table strings.Builder
+	table.WriteString("| writes / messages |")
+	for _, f := range faults {
+		fmt.Fprintf(&table, " %s |", f.name)
+	}
+	fmt.Fprintf(&table, "\n|---|%s\n", strings.Repeat("---|", len(faults)))
+	for _, r := range recipes {
+		fmt.Fprintf(&table, "| %s |", r.link())
+		for _, f := range faults {
+			longest := map[role]time.Duration{}
+			for _, a := range applications {
+				if a.recipe == r {
+					longest[a.role] = max(longest[a.role], a.pauses[f.name])
+				}
+			}
+			fmt.Fprintf(&table, " %.1f / %.1f |", longest[writer].Seconds(), longest[listener].Seconds())
+		}
+		table.WriteString("\n")
+	}
+	fmt.Fprintf(&table, "\nMeasured with `make test-recipes RECIPES=-write`, on one computer: %s. Load at the start: %s.\n", m.CPU, m.Load)
+	return table.String()
+}
+
+func (r recipe) link() string {
+	anchor := strings.ReplaceAll(strings.ToLower(notInLinks.ReplaceAllString(r.heading, "")), " ", "-")
+	return fmt.Sprintf("[%s](%s#%s)", r.title, strings.TrimPrefix(r.page, clientsPage), anchor)
+}

@@ -1,0 +1,55 @@
+package main
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
+)
+
+func TestEachSetUpShowsTLSAndIsMeasuredOrSaysSo(t *testing.T) {
+	text, err := os.ReadFile("../../docs/" + clientsPage)
+	if err != nil {
+		t.Fatal(err)
+	}
+	page := string(text)
+	for _, section := range strings.Split(page, "\n### ")[1:] {
+		section, _, _ = strings.Cut(section, "\n## ")
+		heading, _, _ := strings.Cut(section, "\n")
+		runs := slices.ContainsFunc(recipes, func(r recipe) bool { return r.heading == heading })
+		if runs == strings.Contains(section, "Our tests do not run this set-up.") {
+			t.Errorf("%q must either be in recipes, or say that our tests do not run it", heading)
+		}
+		if !strings.Contains(section, "\nWith TLS, ") {
+			t.Errorf("%q lacks its form with TLS", heading)
+		}
+	}
+	for _, r := range recipes {
+		if !strings.Contains(page, "\n| "+r.link()+" |") {
+			t.Errorf("the pauses of %s are missing: run make test-recipes RECIPES=-write", r.title)
+		}
+	}
+}
+
+func TestLongPauseFailsOnlyItsOwnFault(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		a := &application{pauses: map[string]time.Duration{}}
+		succeedAfter := func(pauses ...time.Duration) {
+			for _, pause := range pauses {
+				time.Sleep(pause)
+				_, _ = a.Write([]byte("\n"))
+			}
+		}
+		succeedAfter(time.Hour, 16*time.Second, pace)
+		if err := a.recordPause("first"); err == nil || a.pauses["first"] != 16*time.Second {
+			t.Errorf("a pause of 16 s gives %v, %v", a.pauses, err)
+		}
+		succeedAfter(15*time.Second, pace)
+		if err := a.recordPause("second"); err != nil {
+			t.Error(err)
+		}
+	})
+}
