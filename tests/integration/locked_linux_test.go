@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -177,6 +178,46 @@ func TestScriptEndsWhenItsLockCannotBeRenewed(t *testing.T) {
 	n.Resume()
 	if code := s.number("code"); code != 1 {
 		t.Errorf("the exit code is %d", code)
+	}
+}
+
+func TestStoppedScriptEndsAfterSIGTERM(t *testing.T) {
+	t.Parallel()
+	s := startLockedScript(t, harness.StartCluster(t, 1).Nodes[0], false, "echo $$ > script; kill -STOP $$")
+	script := s.number("script")
+	rig.Holds(t, "the script stops", func() bool {
+		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", script)) // empty after an error
+		return strings.Contains(string(stat), ") T ")
+	})
+	s.must(syscall.Kill(s.holder, syscall.SIGTERM))
+	rig.Holds(t, "the script ends", func() bool { return syscall.Kill(script, 0) != nil })
+}
+
+// The signals go on until one counts as a second request. A slow machine can only delay that.
+func TestSignalThatArrivesTwiceDoesNotKillTheScriptAtOnce(t *testing.T) {
+	t.Parallel()
+	s := startLockedScript(t, harness.StartCluster(t, 1).Nodes[0], false, "exec sh work child")
+	child := s.number("child")
+	began := time.Now()
+	rig.Holds(t, "a later signal kills the script", func() bool {
+		s.must(syscall.Kill(s.holder, syscall.SIGTERM))
+		return syscall.Kill(child, 0) != nil
+	})
+	if lived := time.Since(began); lived < 500*time.Millisecond {
+		t.Errorf("the script was killed after %v", lived)
+	}
+}
+
+func TestLockWithALimitedWaitGivesUpInAnOutageAndSaysWhy(t *testing.T) {
+	t.Parallel()
+	n := harness.StartCluster(t, 1).Nodes[0]
+	n.Pause()
+	defer n.Resume()
+	for _, flags := range []string{"--wait 0 --timeout 100ms", "--wait 100ms"} {
+		o := harness.RunShell(t, harness.TempDir(t), "raftcask lock job --addr "+n.Resp+" "+flags+" -- echo ran")
+		if o.Code != 1 || o.Stdout != "" || !strings.Contains(o.Stderr, "did not answer within 100ms") {
+			t.Errorf("%s: %v", flags, o)
+		}
 	}
 }
 

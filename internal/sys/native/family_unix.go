@@ -60,8 +60,11 @@ func StartFamily(cmd *exec.Cmd) (*Family, error) {
 }
 
 // Signal sends a signal to each process, parents first. It can miss one that is just starting, and
-// skips those of other users.
+// skips those of other users. SIGCONT follows SIGTERM, because a stopped process cannot act on it.
 func (f *Family) Signal(sig syscall.Signal) {
+	if sig == syscall.SIGTERM {
+		defer f.Signal(syscall.SIGCONT)
+	}
 	// The command comes first, because listing the others takes time. Once it has ended, another
 	// process may get its id.
 	byID := !f.ended || !f.adopts
