@@ -65,6 +65,7 @@ type call struct {
 	waits        bool          // it is a blocking command, whose silence means nothing
 	pops         bool          // Its answers may have jobs.
 	began        time.Time     // It is set only if the call pops.
+	written      func()        // See operation.written.
 	overdue      int           // how often it has had no answer in time; each time doubles the next
 	expected     int           // number of answers
 	done         chan struct{} // closed when all answers are there, or none will come
@@ -91,6 +92,9 @@ type conn struct {
 	retired atomic.Bool   // the connection ends as soon as no answer is due
 	opened  time.Time
 	active  atomic.Int64 // when the node last sent a byte, or took a part of a long command; in ns since opened
+
+	redelivers bool     // The node has accepted redeliverCapability.
+	onWritten  []func() // The writer owns these; see call.written.
 
 	mu        sync.Mutex
 	queued    []*call
@@ -196,6 +200,10 @@ func (c *conn) write() {
 					c.active.Store(int64(time.Since(c.opened)))
 				}
 			}
+			for _, written := range c.onWritten {
+				written()
+			}
+			c.onWritten = nil
 		}
 		if cap(buf) > 4*writeSize {
 			buf = nil
@@ -241,6 +249,9 @@ func (c *conn) take(buf *[]byte) (bool, error) {
 		}
 		call.sent, call.bytes = now, len(b)-before
 		c.flying = append(c.flying, call)
+		if call.written != nil {
+			c.onWritten = append(c.onWritten, call.written)
+		}
 	}
 	c.queued = slices.Delete(c.queued, 0, taken)
 	*buf = b

@@ -90,7 +90,7 @@ func (c *conn) greet(ctx context.Context, password string) (view, error) {
 	}
 	greeting := []request{
 		{name: "HELLO", args: hello}, {name: "PING"}, {name: "INFO", args: []string{"raft"}},
-		{name: "CLIENT", args: []string{"CAPA", "FAREWELL", "INDEPENDENT"}},
+		{name: "CLIENT", args: []string{"CAPA", "FAREWELL", "INDEPENDENT", redeliverCapability}},
 	}
 	if c.node.core.pinned { // it needs no leader, and its commands must keep their order
 		greeting = []request{greeting[0], {name: "CLIENT", args: []string{"CAPA", "FAREWELL"}}}
@@ -128,6 +128,7 @@ func (c *conn) greet(ctx context.Context, password string) (view, error) {
 	if _, refused := replies[1].(errorReply); !refused && replies[1] != "PONG" {
 		return view{}, fmt.Errorf("%w: PING was answered with %.40v", errProtocol, replies[1])
 	}
+	c.redelivers = replies[3] == redeliverCapability
 	c.node.noteRoundTrip(time.Since(begin))
 	v := readView(c.node.addr, replies[2])
 	if text, _ := replies[2].(errorReply); code(string(text)) == "NOPERM" && !c.node.core.receipts.offered.Load() {

@@ -33,6 +33,13 @@ type slot struct {
 	number uint64
 }
 
+func newSlotName() string { return confirmingPrefix + rand.Text()[len(confirmingPrefix):] }
+
+// settlement returns the request that settles the slot's number.
+func (s *slot) settlement() request {
+	return request{name: "ONCE", args: []string{s.name, strconv.FormatUint(s.number, 10)}, kind: kind{quick: true}, plain: true}
+}
+
 // receipts has the slots of a Client.
 type receipts struct {
 	offered    atomic.Bool               // the cluster has reached the feature level of ONCE
@@ -84,7 +91,7 @@ func (rs *receipts) take() (s *slot) {
 		s, rs.idle = rs.idle[last], rs.idle[:last]
 	} else if rs.made < maxSlots {
 		rs.made++
-		s = &slot{name: rand.Text()}
+		s = &slot{name: newSlotName()}
 	}
 	return s
 }
@@ -176,8 +183,7 @@ func (o *operation) settle(requests []request, outcomes []outcome, sent time.Tim
 		e.attempts++
 		queries, answers := make([]request, len(open)), make([]outcome, len(open))
 		for j, i := range open {
-			s := requests[i].slot
-			queries[j] = request{name: "ONCE", args: []string{s.name, strconv.FormatUint(s.number, 10)}, kind: kind{quick: true}, plain: true}
+			queries[j] = requests[i].slot.settlement()
 		}
 		o.try(queries, answers, &e)
 		if max(time.Since(sent), time.Now().Round(0).Sub(sent)) > trustTime { // only the wall clock counts a suspension

@@ -33,6 +33,7 @@ type operation struct {
 	settling bool      // the present try asks for the outcome of an earlier one
 	queuedAt time.Time // when its first try came to an outflow
 	pop      *popping  // It is nil unless the operation pops.
+	written  func()    // If it is not nil, it is called whenever a try is written to its socket.
 }
 
 // operate begins an operation, which gets Options.Timeout if ctx has no deadline. Operations reuse
@@ -119,7 +120,7 @@ type limits struct {
 func (o *operation) exchange(c *conn, requests []request, outcomes []outcome, l limits) error {
 	call := &call{
 		requests: requests, outcomes: outcomes, expected: len(requests), silenceLimit: l.silence, delay: l.delay,
-		reads: !slices.ContainsFunc(requests, request.writes), done: make(chan struct{}),
+		reads: !slices.ContainsFunc(requests, request.writes), done: make(chan struct{}), written: o.written,
 	}
 	call.pops = o.pop != nil && !o.settling
 	if call.pops {
@@ -222,6 +223,7 @@ func (o *operation) run(requests []request, outcomes []outcome) (e effort) {
 			break
 		}
 	}
+	o.confirmJobs(requests, outcomes)
 	e.elapsed = time.Since(start)
 	return e
 }
@@ -274,6 +276,7 @@ func (o *operation) send(requests []request, outcomes []outcome, e *effort) erro
 	}
 	e.node = c.node.addr
 	o.core.receipts.stamp(requests) // only now, because the first connection tells the feature level
+	c.noteDeliveries(requests)
 	var sent time.Time
 	if f.pass != nil {
 		sent = time.Now()
@@ -331,9 +334,12 @@ func route(requests []request) way {
 	bytes := 0
 	for i := range requests {
 		r := &requests[i]
-		if r.renewal != renewal.None {
+		switch {
+		case r.renewal != renewal.None:
 			w.lane, w.spare = renewalLane, r.renewal == renewal.Spare
-		} else if !r.read {
+		case r.confirms:
+			w.lane = confirmLane
+		case !r.read:
 			w.lane = writeLane
 		}
 		w.anyone = w.anyone && (r.stale != "" || r.reach != toLeader)

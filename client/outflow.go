@@ -51,7 +51,7 @@ func (f *outflow) delay() time.Duration {
 // PoolSize bounds the small writes that have connections of their own.
 func (c *core) outflowFor(w way) *outflow {
 	switch {
-	case w.lane == readLane, w.lane == renewalLane, w.waits:
+	case w.lane == readLane, w.lane == renewalLane, w.lane == confirmLane, w.waits:
 		return nil
 	case w.large():
 		return c.largeWrites

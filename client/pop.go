@@ -6,7 +6,7 @@ package client
 // period to learn the outcome of the try in flight. If that try has taken a job, the caller gets the
 // job and no error. The client never pushes a job back, so its user needs no further rights.
 //
-// If the program dies, or if no leader answers in the grace period, the job stays in its receipt.
+// If the program dies, or if no leader answers in the grace period, confirm.go applies.
 
 import (
 	"context"
@@ -36,7 +36,7 @@ func (r request) blocks() bool { return blockingPops[r.name] }
 
 // popGroup has the running pops of a Client.
 type popGroup struct {
-	mu      sync.Mutex      // It must be held to call running.Add or stop.
+	mu      sync.Mutex      // It must be held to add a pop to running, or to call stop.
 	closing context.Context // It ends when Close begins.
 	stop    context.CancelFunc
 	running sync.WaitGroup

@@ -21,6 +21,8 @@ type request struct {
 	reach      reach  // for a read
 	plain      bool   // a write that must go without a receipt
 	waits      bool   // a blocking command, whose wait is short
+	delivered  bool   // Its last try was a pop of a list at a node with --redeliver.
+	confirms   bool   // It confirms a job.
 	renewal    renewal.Kind
 	kind
 }

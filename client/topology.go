@@ -42,11 +42,12 @@ const (
 	writeLane
 	renewalLane
 	bulkLane
+	confirmLane // for the confirmations of jobs, which must not wait behind a held write
 	lanes
 )
 
 // writes reports whether the lane is for writes other than renewals.
-func (l lane) writes() bool { return l == writeLane || l == bulkLane }
+func (l lane) writes() bool { return l == writeLane || l == bulkLane || l == confirmLane }
 
 // node is one address of the cluster, with the connections to it. topology.mu guards the second
 // group of fields.
@@ -122,7 +123,7 @@ func newTopology(c *core) *topology {
 func (t *topology) addLocked(addr string) {
 	if _, ok := t.nodes[addr]; !ok && len(t.nodes) < maxNodes {
 		calls, renewals := make(chan struct{}, t.core.opts.PoolSize), make(chan struct{}, t.core.opts.PoolSize)
-		t.nodes[addr] = &node{core: t.core, addr: addr, own: [lanes]chan struct{}{readLane: calls, writeLane: calls, bulkLane: calls, renewalLane: renewals}}
+		t.nodes[addr] = &node{core: t.core, addr: addr, own: [lanes]chan struct{}{readLane: calls, writeLane: calls, bulkLane: calls, confirmLane: calls, renewalLane: renewals}}
 		t.order = append(t.order, addr)
 	}
 }
@@ -256,7 +257,7 @@ func (n *node) ready(l lane) *conn {
 	switch l { // the node may have too many clients for another connection
 	case renewalLane:
 		return cmp.Or(n.ready(writeLane), n.ready(readLane))
-	case bulkLane:
+	case bulkLane, confirmLane:
 		return n.ready(writeLane)
 	}
 	return nil

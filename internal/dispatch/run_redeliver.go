@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/delivery"
 	"github.com/raftcask/raftcask/internal/data/downgrade"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/receipt"
 	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
 )
 
@@ -28,8 +30,49 @@ func (c *Client) notePop(call *command.Call) {
 	}
 }
 
+// confirmingPrefix begins the slots of ONCE whose jobs a client with ConfirmsJobs confirms.
+const confirmingPrefix = "ack:"
+
+// protectOnce prepares a call for a ticket with such a slot, or returns the reply that refuses it.
+func (c *Client) protectOnce(call *command.Call, ticket *receipt.Ticket) *command.Reply {
+	if call.Spec == once {
+		call.DB = c.db // the leader looks for the delivery there
+		return nil
+	}
+	pop := c.d.cfg.Deliveries.PopFor(call, *ticket)
+	if pop == nil {
+		return nil
+	}
+	protects, known := c.d.protectsQueues(c.ctx)
+	if !known {
+		return new(command.NoLeader())
+	}
+	if protects {
+		delivery.Attach(call, pop)
+	}
+	return nil
+}
+
+// onlyConfirms reports whether all calls may be confirmations of jobs. They change no data, and pass
+// a CLIENT PAUSE, during which their jobs would return.
+func (c *Client) onlyConfirms(calls []command.Call) bool {
+	return c.ConfirmsJobs && !slices.ContainsFunc(calls, func(call command.Call) bool { return call.Spec != once })
+}
+
 // tryCalls is Backend.Try.
 func (c *Client) tryCalls(ctx context.Context, calls []command.Call) (replies []command.Reply, taken bool) {
+	if !c.ConfirmsJobs {
+		return c.tryPlainPops(ctx, calls)
+	}
+	replies = c.deliveries.RunOnce(calls, func() []command.Reply {
+		replies, taken = c.tryPlainPops(ctx, calls)
+		return replies
+	})
+	return replies, taken
+}
+
+// tryPlainPops is Backend.Try, and gives a delivery to each covered call without a ticket.
+func (c *Client) tryPlainPops(ctx context.Context, calls []command.Call) (replies []command.Reply, taken bool) {
 	t := c.d.cfg.Deliveries
 	if c.deliveries == nil || !slices.ContainsFunc(calls, t.Covers) {
 		return c.d.backend.Try(ctx, calls, &c.budget)

@@ -285,8 +285,7 @@ func (c *session) clientCommand(spec *command.Spec, args [][]byte) command.Reply
 	case "client|list":
 		return c.srv.clientList(c, spec, args)
 	case "client|capa":
-		c.capabilities(args[2:])
-		return command.OK()
+		return c.capabilities(args[2:])
 	case "client|kill":
 		return c.srv.clientKill(c, spec, args)
 	case "client|unblock":

@@ -15,7 +15,8 @@ func PlainAddr(ctx context.Context) string { return dispatch.PlainAddr(ctx) }
 
 // capabilities answers CLIENT CAPA. As in Valkey, unknown capabilities are ignored. A client
 // that names REDIRECT is sent to the leader, which is a convention of Valkey too.
-func (c *session) capabilities(names [][]byte) {
+func (c *session) capabilities(names [][]byte) command.Reply {
+	reply := command.OK()
 	for _, name := range names {
 		switch {
 		case command.IsWord(name, "REDIRECT"):
@@ -26,8 +27,12 @@ func (c *session) capabilities(names [][]byte) {
 			c.beQuick()
 		case command.IsWord(name, "INDEPENDENT"):
 			c.independent = true
+		case command.IsWord(name, "REDELIVER") && c.deliveries != nil:
+			c.client.ConfirmsJobs = true
+			reply = command.Simple("REDELIVER")
 		}
 	}
+	return reply
 }
 
 // beQuick makes the node refuse the client's commands instead of holding them.

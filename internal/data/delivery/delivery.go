@@ -4,7 +4,7 @@
 //	key      keyspace.Deliveries id
 //	value    right(1) expiry(varint) len list len resets { len element }*
 //	renewal  under the key and "+": empty, or one byte after a reset; its version tells its age
-//	id       database(1) counter(8) random(6)
+//	id       database(1) counter(8) random(6), or with ONCE: database(1) slot(12) number(2)
 //	note     keyspace.QueueNotes database(1) kind(1) hash(16); see notes.go
 //	pop      id len { id }* { len list }*     on its way to the leader; see Pop
 //
@@ -165,12 +165,16 @@ func ParsePop(b []byte) (*Pop, error) {
 type Holder struct{ pop *Pop }
 
 func (h *Holder) hold(p *Pop) { h.pop = p }
+func (h *Holder) held() *Pop  { return h.pop }
 
 // Attach gives a call its Pop.
 func Attach(call interface{ hold(*Pop) }, p *Pop) { call.hold(p) }
 
 // Of returns the Pop of a call, or nil.
 func Of(h Holder) *Pop { return h.pop }
+
+// Attached is Of for the packages that cannot name a call's Holder.
+func Attached(call interface{ held() *Pop }) *Pop { return call.held() }
 
 func appendStrings(dst []byte, parts ...[]byte) []byte {
 	for _, part := range parts {

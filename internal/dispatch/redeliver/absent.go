@@ -34,10 +34,10 @@ const (
 	busyTime = 250 * time.Millisecond
 )
 
-// HasUnrendered reports whether a pop has taken a job since the last call of Rendered. A poll does
-// not count, because no close confirms its job.
+// HasUnrendered reports whether a pop has taken a job since the last call of Rendered. Only jobs
+// that a close can confirm count.
 func (c *Conn) HasUnrendered() bool {
-	return c != nil && slices.ContainsFunc(c.unrendered, func(j *job) bool { return !j.polled() })
+	return c != nil && slices.ContainsFunc(c.unrendered, func(j *job) bool { return !j.needsCommand() })
 }
 
 // InputEnded notes that the client has closed its side. The jobs that it did not have by then return.
@@ -69,15 +69,12 @@ func (c *Conn) resetsOf(pop *command.Call) delivery.Resets {
 		return nil
 	}
 	var all delivery.Resets
-	read := func(tx command.Tx, _ [][]byte) command.Reply {
+	c.t.peek(func(tx command.Tx) {
 		for i := range pop.Spec.KeysOf(pop.Args) {
 			note, _, _, _ := tx.Get(delivery.ResetsKey(pop.DB, pop.Args[i])) // the pop reports an error
 			all = append(all, note...)
 		}
-		return command.OK()
-	}
-	spec := &command.Spec{Name: pop.Spec.Name, Class: command.Read, Run: read}
-	c.t.cfg.Peek(command.Call{Spec: spec, Args: pop.Args[:1]})
+	})
 	return all
 }
 

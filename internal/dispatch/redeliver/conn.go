@@ -249,7 +249,7 @@ func (c *Conn) Close(ctx context.Context, end End) {
 	defer c.abandon(end)
 	began := time.Now()
 	c.observe(c.jobs)
-	c.move(c.jobs, over, (*job).polled)
+	c.move(c.jobs, over, (*job).needsCommand)
 	switch end {
 	case Failed, Reset:
 		return

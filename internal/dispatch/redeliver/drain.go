@@ -4,6 +4,7 @@ package redeliver
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/raftcask/raftcask/internal/sys/wait"
@@ -53,5 +54,5 @@ func (t *Tracker) awaitIdle(ctx context.Context) {
 func (t *Tracker) busy() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return len(t.jobs) > 0
+	return slices.ContainsFunc(t.jobs, func(j *job) bool { return !j.once }) // any node confirms the others
 }

@@ -50,6 +50,7 @@ const (
 type job struct {
 	pop  delivery.Pop
 	conn *Conn
+	once bool // The pop has a ticket; see once.go.
 
 	// The connection's goroutine owns these fields.
 	withListPop bool            // The poll runs in the transaction of that function.
@@ -78,6 +79,9 @@ type job struct {
 func (j *job) arrived() bool { return !j.arrivedAt.IsZero() }
 func (j *job) broken() bool  { return j.last.Reset || j.last.Closed }
 
+// needsCommand reports whether only a command of the client confirms the job, not time or a close.
+func (j *job) needsCommand() bool { return j.once || j.polled() }
+
 // received reports whether the reply has reached a client that was waiting for it.
 func (j *job) received() bool { return j.arrived() && !j.broken() && !j.halfClosed }
 
@@ -97,9 +101,14 @@ func (j *job) observe(p Progress, now time.Time) {
 	}
 	p.Reset = p.Reset || j.last.Reset // a socket may report it only once
 	j.last, j.observedAt = p, now
-	if j.polled() {
+	switch {
+	case j.once:
+		if j.held >= confirmTime {
+			j.state = over
+		}
+	case j.polled():
 		j.observePolled()
-	} else if j.received() && j.followed {
+	case j.received() && j.followed:
 		j.state = delivered
 	}
 }
@@ -111,7 +120,7 @@ func (j *job) confirmable() bool {
 	if mayBeDropped && j.conn.t.Paused() == 0 {
 		needed = longStartTime
 	}
-	begun := j.state == rendered && j.held >= needed && j.received() && !j.polled()
+	begun := j.state == rendered && j.held >= needed && j.received() && !j.needsCommand()
 	return j.state == delivered || j.state == reset || begun
 }
 

@@ -19,7 +19,8 @@
 //
 // The last two need more care with Celery (celery.go) and RQ (rq.go), and after a refused write
 // (Conn.Answered). None holds for a client that was gone before the reply (absent.go). Scheduled
-// jobs have their own rules (poll.go). Package joblib recognizes the libraries.
+// jobs have their own rules (poll.go), and so have those of the Go SDK (once.go). Package joblib
+// recognizes the libraries.
 //
 // A confirmation travels with the connection's next pop. Otherwise it goes into the node's next
 // report, which overtakes other writes as the renewal of a lease does.
@@ -151,6 +152,7 @@ func (t *Tracker) Run(ctx context.Context) {
 		}
 		t.observe()
 		t.noteStarts()
+		t.forgetConfirmed()
 		if confirmed, renewed := t.beginReport(); len(confirmed)+len(renewed) > 0 {
 			reporting.Go(func() { t.report(ctx, confirmed, renewed) })
 		}
@@ -249,6 +251,16 @@ func joinIDs(jobs []*job) (joined []byte) {
 		joined = append(joined, j.pop.ID[:]...)
 	}
 	return joined
+}
+
+// peek lets read look at this node's own data, with its hidden keys.
+func (t *Tracker) peek(read func(command.Tx)) {
+	run := func(tx command.Tx, _ [][]byte) command.Reply {
+		read(tx)
+		return command.OK()
+	}
+	spec := &command.Spec{Name: delivery.Command, Class: command.Read, Run: run}
+	t.cfg.Peek(command.Call{Spec: spec, Args: [][]byte{[]byte(spec.Name)}})
 }
 
 // callOf returns a call of a command that clients can send too.
