@@ -58,7 +58,7 @@ func (n *node) dialWith(password string) (*conn, view, error) {
 		if ctx.Err() != nil && n.core.ctx.Err() == nil {
 			err = fmt.Errorf("the node accepts connections and does not answer: %w", err)
 		}
-		return nil, view{}, explainTLS(err, n.core.opts.TLS != nil)
+		return nil, view{}, explainTLS(err, n.core.opts.TLS)
 	}
 	return c, v, nil
 }
