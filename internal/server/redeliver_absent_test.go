@@ -3,12 +3,14 @@ package server
 // The workers of these tests are gone before their job is sent.
 
 import (
+	"fmt"
 	"io"
 	"net/netip"
 	"testing"
 	"time"
 
 	"github.com/raftcask/raftcask/internal/data/delivery"
+	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
 )
 
 func TestJobSurvivesAnyNumberOfWorkersWhoseMachineHasRebooted(t *testing.T) {
@@ -68,5 +70,40 @@ func TestDeployOfCeleryBesideIdleWorkersRepeatsNothing(t *testing.T) {
 		if refused := m.server.Load().dispatcher.Totals().Refused - before; refused != 0 {
 			r.t.Errorf("%d commands count as refused", refused)
 		}
+	})
+}
+
+func TestJobSurvivesRebootedWorkersThatHavePipelinedTheirPops(t *testing.T) {
+	t.Parallel()
+	withRack(t, 1, protectQueues, func(r *rack) {
+		m, addr := r.leader(), netip.MustParseAddr("10.9.9.9")
+		m.do("RPUSH queue:a job")
+		machine := r.net.Start(addr)
+		for i := range delivery.MaxResets {
+			conn, err := machine.Dial(r.t.Context(), m.ip.String()+":7379")
+			if err != nil {
+				r.t.Fatal(err)
+			}
+			first := fmt.Sprint("queue:", i)
+			rackConn{t: r.t, Conn: conn}.send("BLPOP " + first + " 0\r\nBLPOP queue:a 0")
+			time.Sleep(time.Second)
+			machine.PowerOff()
+			m.do("RPUSH " + first + " other")
+			time.Sleep(100 * time.Millisecond)
+			machine = r.net.Start(addr)
+			time.Sleep(2 * jobsAreBack)
+			r.wantList(0, "queue:a", "job")
+		}
+	})
+}
+
+// A proxy acknowledges the reply for a machine that has fallen silent.
+func TestJobThatRQNeverBeginsReturns(t *testing.T) {
+	t.Parallel()
+	protectRQ := func(cfg *Config) { cfg.redeliver, _ = redeliver.ParsePatterns("rq:queue:*") }
+	withRack(t, 1, protectRQ, func(r *rack) {
+		r.leader().dial("HSET rq:job:a status queued", "RPUSH rq:queue:default a", "BLPOP rq:queue:default 1")
+		time.Sleep(3 * jobsAreBack)
+		r.wantList(0, "rq:queue:default", "a")
 	})
 }

@@ -53,6 +53,14 @@ func (w socketWorker) breakOff() {
 	_ = w.socket.Close()
 }
 
+func (w socketWorker) closeOwnSide() {
+	half, ok := w.conn.(interface{ CloseWrite() error })
+	if !ok {
+		w.t.Fatalf("a %T cannot close one side", w.conn)
+	}
+	_ = half.CloseWrite()
+}
+
 func TestJobsReturnOverEachKindOfSocket(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"tcp", "tls", "unix"} {
@@ -96,14 +104,32 @@ func TestJobReturnsIfItsClientHasLeftBeforeTheReply(t *testing.T) {
 			other.send("RPUSH", "queue:a", "job").read()
 			n.Pause()
 			leaving.send("LPOP", "queue:a")
-			half, ok := leaving.conn.(interface{ CloseWrite() error })
-			if !ok {
-				t.Fatalf("a %T cannot close one side", leaving.conn)
-			}
-			_ = half.CloseWrite()
+			leaving.closeOwnSide()
 			n.Resume()
 			wantReply(t, leaving.read(), "$3")
 			wantReply(t, other.send("BLPOP", "queue:a", "60").read(), "job")
+		})
+	}
+}
+
+func TestJobReturnsIfItsClientHasQuitWhileTheNodeWasFrozen(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"tcp", "tls", "unix", "not accepted yet"} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			n, dial := startWithSocket(t, kind)
+			other, leaving := dial(), dial()
+			other.send("RPUSH", "queue:a", "job").read()
+			n.Pause()
+			if kind == "not accepted yet" {
+				leaving.conn = harness.DialRedis(t, n.Resp).Conn
+			}
+			_, _ = io.WriteString(leaving.conn, "LPOP queue:a\r\nQUIT\r\n")
+			time.Sleep(time.Second) // the client's timeout
+			leaving.closeOwnSide()
+			n.Resume()
+			wantReply(t, leaving.read(), "$3")
+			wantReply(t, other.send("BLPOP", "queue:a", "30").read(), "job")
 		})
 	}
 }

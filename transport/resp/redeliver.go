@@ -17,6 +17,9 @@ import (
 // halfCloseTime: a client that closes its side later than this after its last command has timed out.
 const halfCloseTime = 250 * time.Millisecond
 
+// oneShotTime is how long a tool like netcat needs to connect, log in, and get its job.
+const oneShotTime = time.Second
+
 // workerKeepAlive gives a silent machine as long as keepAlive does. But it finds the connections that
 // a machine has forgotten before a job returns, so that the job need not try them one by one.
 var workerKeepAlive = net.KeepAliveConfig{Enable: true, Idle: 4 * time.Second, Interval: 4 * time.Second, Count: 29}
@@ -53,12 +56,23 @@ func (c *session) noteInputEnd(err error) {
 	if err == nil {
 		return
 	}
-	prompt := errors.Is(err, io.EOF) && time.Since(time.UnixMilli(c.lastActive.Load())) < halfCloseTime
+	prompt := errors.Is(err, io.EOF) && c.isOneShot()
 	if prompt && c.saidQuit { // the client waits for the node to close
 		return
 	}
 	_, secure := c.conn.Conn.(*tls.Conn) // after the end of TLS, nobody may read a socket that is open
 	c.deliveries.InputEnded(prompt && !secure)
+}
+
+// isOneShot reports whether the client has only just connected and sent its commands, so that it
+// cannot have timed out. The time of reading does not show that, because this node or the network may
+// have stood still. Only the kernel knows how long a new connection has waited to be accepted.
+func (c *session) isOneShot() bool {
+	if c.deliveries == nil || time.Since(c.created) >= oneShotTime {
+		return false
+	}
+	q, _ := rawtcp.SendQueueOf(c.conn.transport())
+	return max(q.InputAge, time.Since(time.UnixMilli(c.lastActive.Load()))) < halfCloseTime
 }
 
 // progress may be called by any goroutine. The kernel's count includes the overhead of TLS, and

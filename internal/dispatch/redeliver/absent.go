@@ -10,7 +10,7 @@ package redeliver
 // has read the job, and the kernel does not tell the two apart. Only the second kind may use up
 // delivery.MaxResets. So once a job has met a reset, the front end probes each further connection:
 // it sends one byte, and holds the rest of the reply back until a dead connection would have
-// answered (AwaitProbe). Jobs that have met no reset are not delayed.
+// answered (AwaitProbe). Other jobs are probed only after a slow pop.
 
 import (
 	"context"
@@ -29,9 +29,11 @@ const (
 	maxProbeTime = time.Second
 	// probeTick is the time between two looks at a probe.
 	probeTick = 10 * time.Millisecond
-	// busyTime: a connection that got a job this recently needs no probe. That spares a busy worker's
-	// pops the look at the resets.
+	// busyTime: a connection that has read a job this recently needs no probe. That spares a busy
+	// worker's pops the look at the resets.
 	busyTime = 250 * time.Millisecond
+	// rebootTime: if such a pop takes this long, as in an outage, its connection is probed after all.
+	rebootTime = time.Second
 )
 
 // HasUnrendered reports whether a pop has taken a job since the last call of Rendered. Only jobs
@@ -63,11 +65,11 @@ func (c *Conn) InputEnded(mayRead bool) {
 	c.unrendered = slices.DeleteFunc(c.unrendered, func(j *job) bool { return j.state == over })
 }
 
+// busy reports whether the client has just shown that it reads its jobs.
+func (c *Conn) busy() bool { return time.Since(c.readAt) < busyTime }
+
 // resetsOf returns this node's counts of resets for the lists of a pop that has not run yet.
 func (c *Conn) resetsOf(pop *command.Call) delivery.Resets {
-	if time.Since(c.servedAt) < busyTime {
-		return nil
-	}
 	var all delivery.Resets
 	c.t.peek(func(tx command.Tx) {
 		for i := range pop.Spec.KeysOf(pop.Args) {

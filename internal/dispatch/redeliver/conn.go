@@ -23,6 +23,7 @@ type Conn struct {
 	jobs       []*job    // the rendered ones, in order
 	answered   int       // so many of these were sent before the client's last input
 	servedAt   time.Time // The last job was rendered then.
+	readAt     time.Time // It is the servedAt of the last job that the client has followed with a pop.
 	polls      bool      // The client has polled for scheduled jobs.
 
 	// slow says that the client has gone on reading after a stall. So it was only busy, and would get
@@ -76,7 +77,10 @@ func (c *Conn) prepare(j *job, call *command.Call) {
 		c.polls = true
 		j.withListPop = !c.t.leadersKeepPolls.Load()
 	} else {
-		j.resets = c.resetsOf(call)
+		j.wasBusy = c.busy()
+		if !j.wasBusy {
+			j.resets = c.resetsOf(call)
+		}
 	}
 	if j.withListPop {
 		*call = withListPop(*call)
@@ -132,7 +136,8 @@ func (c *Conn) endPop(j *job, call *command.Call, reply command.Reply) {
 	if len(j.pop.Except) > 0 && !c.t.cfg.Patterns.Match(list) {
 		popped = nil
 	}
-	j.needsProbe = j.resets.CountsAny(popped)
+	mayHaveDied := j.wasBusy && time.Since(c.readAt) >= rebootTime
+	j.needsProbe = mayHaveDied || j.resets.CountsAny(popped)
 	j.resets = nil
 	c.t.mu.Lock()
 	defer c.t.mu.Unlock()
@@ -198,6 +203,7 @@ func (c *Conn) Next() {
 		return
 	}
 	c.answered = 0
+	c.readAt = c.servedAt
 	c.t.mu.Lock()
 	for _, j := range jobs {
 		j.followed = true

@@ -55,7 +55,8 @@ type job struct {
 	// The connection's goroutine owns these fields.
 	withListPop bool            // The poll runs in the transaction of that function.
 	resets      delivery.Resets // It has the counts of the pop's lists, until the pop has run.
-	needsProbe  bool            // The job has met a reset, and this connection may be dead too.
+	wasBusy     bool            // The connection was busy before the pop, so resets is empty.
+	needsProbe  bool            // The job may have met a reset, and this connection may be dead.
 
 	state      state
 	list       string

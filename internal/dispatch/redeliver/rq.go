@@ -2,7 +2,8 @@ package redeliver
 
 // RQ pops the id of a job, forks, connects anew, and only then records the job as started. If its
 // node fails before that, it drops the job. With TLS on a busy machine these steps can take longer
-// than startTime. So such a job stays unconfirmed for as long as its status is "queued".
+// than startTime. So such a job stays unconfirmed for as long as its status is "queued". If
+// that lasts for longStartTime, the job returns: a proxy may have taken it for a silent machine.
 
 import (
 	"github.com/raftcask/raftcask/command"
@@ -31,11 +32,16 @@ func (t *Tracker) noteStarts() {
 	t.mu.Unlock()
 	for j, read := range reads {
 		status := t.cfg.Peek(read)
-		if status.IsErr() || string(status.Bytes()) == joblib.RQQueued {
+		if status.IsErr() {
 			continue
 		}
 		t.mu.Lock()
-		j.rqStatus = nil
+		switch {
+		case string(status.Bytes()) != joblib.RQQueued:
+			j.rqStatus = nil
+		case j.state == rendered && j.held >= longStartTime:
+			j.state = over
+		}
 		t.mu.Unlock()
 	}
 }

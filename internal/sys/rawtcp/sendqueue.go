@@ -3,6 +3,7 @@ package rawtcp
 import (
 	"net"
 	"syscall"
+	"time"
 )
 
 // SendQueue describes the bytes that were written to a socket, and that the other end may lack.
@@ -11,6 +12,9 @@ type SendQueue struct {
 	Silent bool // the other machine owes an acknowledgement; otherwise its program does not read
 	Reset  bool // the other end has broken the connection
 	Ended  bool // The other end has closed its side. Only a Unix socket tells.
+
+	// InputAge is the time since the last data arrived, whether or not it was read. Only TCP tells.
+	InputAge time.Duration
 }
 
 // SendQueueOf returns false if c is closed. Where the system does not tell, the queue is empty.

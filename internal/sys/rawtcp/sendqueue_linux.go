@@ -1,6 +1,10 @@
 package rawtcp
 
-import "golang.org/x/sys/unix"
+import (
+	"time"
+
+	"golang.org/x/sys/unix"
+)
 
 // sendQueue asks for the reset last, because a Unix socket drops its queue after one.
 func sendQueue(fd int, local bool) (q SendQueue) {
@@ -15,6 +19,7 @@ func sendQueue(fd int, local bool) (q SendQueue) {
 	} else if info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
 		q.Silent = info.Unacked > 0 || info.Probes > 0
 		q.Reset = info.State == unix.BPF_TCP_CLOSE
+		q.InputAge = time.Duration(info.Last_data_recv) * time.Millisecond
 	}
 	return q
 }
