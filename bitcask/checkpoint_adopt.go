@@ -128,10 +128,7 @@ func (st *Staging) moveFiles() error {
 		}
 		seg.Name = disk.SegmentName(s.path, seg.ID)
 	}
-	if err := s.fs.SyncDir(s.path); err != nil {
-		return &disk.SyncError{Err: fmt.Errorf("sync %s: %w", s.path, err)}
-	}
-	return nil
+	return disk.SyncDir(s.fs, s.path)
 }
 
 // switchTo makes the adopted contents visible and returns the old ones. The manifest already names

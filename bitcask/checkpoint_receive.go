@@ -162,7 +162,12 @@ func (st *Staging) Abort() {
 		seg.release(st.store.fs, st.store.path)
 	}
 	st.segments = nil
-	_ = disk.RemoveStaging(st.store.fs, st.dir) // if this fails, the next Open removes it
+	// Listing the directory needs a descriptor, so remove the large files by name. The next Open
+	// removes whatever is left.
+	for _, m := range st.checkpoint.Segments {
+		_ = st.store.fs.Remove(disk.SegmentName(st.dir, m.ID))
+	}
+	_ = disk.RemoveStaging(st.store.fs, st.dir)
 }
 
 func (st *Staging) closeHints() {

@@ -274,7 +274,7 @@ func TestStoreOpensAfterTheLastSegmentID(t *testing.T) {
 func TestStoreOpensAfterACheckpointFailed(t *testing.T) {
 	for _, merging := range []bool{false, true} {
 		mem := simdisk.NewMem()
-		fs, noFiles := breakable(mem, simdisk.Fault{Err: syscall.EMFILE}, func(op simdisk.Op) bool { return op.Kind == simdisk.OpSyncDir })
+		fs, broken := breakable(mem, simdisk.Fault{Err: syscall.EIO}, func(op simdisk.Op) bool { return op.Kind == simdisk.OpSyncDir })
 		s := mustOpen(t, tinyOptions(fs))
 		for range 20 {
 			must(t, s.Put([]byte("k"), make([]byte, 300)))
@@ -294,7 +294,7 @@ func TestStoreOpensAfterACheckpointFailed(t *testing.T) {
 			}
 			time.Sleep(time.Millisecond)
 		}
-		noFiles.Store(true)
+		broken.Store(true)
 		if err := c.Save("1", nil); !errors.Is(err, ErrPoisoned) {
 			t.Fatalf("a failed sync of the directory gave %v", err)
 		}

@@ -120,8 +120,8 @@ func (m *merger) finishOutput() error {
 		return err
 	}
 	m.out.hinted.Store(true)
-	if err := m.store.fs.SyncDir(m.store.path); err != nil {
-		return &disk.SyncError{Err: fmt.Errorf("sync the directory of segment %d: %w", m.out.ID, err)}
+	if err := disk.SyncDir(m.store.fs, m.store.path); err != nil {
+		return fmt.Errorf("finish segment %d: %w", m.out.ID, err)
 	}
 	m.store.merges.writtenBytes.Add(size)
 	return nil

@@ -60,6 +60,9 @@ func (s *Store) create() error {
 			continue
 		}
 		size, err := vfs.Look(func() (int64, error) { return fileSize(s.fs, filepath.Join(s.path, name)) })
+		if vfs.IsOutOfDescriptors(err) {
+			return err
+		}
 		if err != nil || size > disk.SegmentHeaderBytes {
 			return &CorruptError{File: filepath.Join(s.path, disk.ManifestName), Reason: fmt.Sprintf("it is missing, but %s holds data", name)}
 		}

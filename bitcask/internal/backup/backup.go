@@ -144,7 +144,11 @@ func (b *backup) run() (err error) {
 		return err
 	}
 	if b.old != nil {
-		if !b.continues(backupIn(b.old)) {
+		continues, err := b.continues(backupIn(b.old))
+		if err != nil {
+			return err
+		}
+		if !continues {
 			return fmt.Errorf("%w: it holds a backup with entries that the store no longer has, because the store was set back to an older state; back up into another directory", disk.ErrNotEmpty)
 		}
 		// If the last backup was killed, its manifest may not be durable. The next step removes the
@@ -224,35 +228,39 @@ func (b *backup) readOld() error {
 // the source has already dropped that part of its log. It compares the data of the entries too: a
 // store that was rolled back to an older state can write another entry with the same index and
 // term.
-func (b *backup) continues(c *disk.Checkpoint) bool {
+func (b *backup) continues(c *disk.Checkpoint) (bool, error) {
 	var own, copied *disk.Frame
 	for i, sm := range b.source.Meta.Segments {
 		if mayHold(&sm, c.AppliedIndex) {
 			if have := b.inOld(sm); have != nil && have.Last == c.AppliedIndex && b.isCopy(b.dst, *have, b.source.Files[i]) {
-				return true // and the source's segment need not be read
+				return true, nil // and the source's segment need not be read
 			}
 			own = entryIn(b.source.Files[i], c.AppliedIndex)
 		}
 	}
 	if own == nil {
-		return true
+		return true, nil
 	}
 	for _, sm := range c.Segments {
 		if !mayHold(&sm, c.AppliedIndex) {
 			continue
 		}
-		if seg, err := disk.OpenSegment(disk.ReadOnly(b.fs), b.dst, sm); err == nil {
+		seg, err := disk.OpenSegment(disk.ReadOnly(b.fs), b.dst, sm)
+		if vfs.IsOutOfDescriptors(err) {
+			return false, err
+		}
+		if err == nil {
 			copied = entryIn(seg, c.AppliedIndex)
 			_ = seg.File.Close() // the file was only read
 		}
 	}
 	if own.Term != c.AppliedTerm {
-		return false
+		return false, nil
 	}
 	if copied == nil {
-		return true
+		return true, nil
 	}
-	return bytes.Equal(copied.Data, own.Data) && bytes.Equal(copied.Ext, own.Ext)
+	return bytes.Equal(copied.Data, own.Data) && bytes.Equal(copied.Ext, own.Ext), nil
 }
 
 func mayHold(sm *disk.SegmentMeta, index uint64) bool {
@@ -316,8 +324,8 @@ func (b *backup) gather() ([]gathered, error) {
 	if err := b.fs.MkdirAll(b.staging); err != nil {
 		return nil, err
 	}
-	if err := b.fs.SyncDir(b.dst); err != nil { // if the backup is interrupted, readOld must find the staging directory
-		return nil, &disk.SyncError{Err: fmt.Errorf("sync %s: %w", b.dst, err)}
+	if err := disk.SyncDir(b.fs, b.dst); err != nil { // if the backup is interrupted, readOld must find the staging directory
+		return nil, err
 	}
 	if err := b.dropUseless(); err != nil {
 		return nil, err

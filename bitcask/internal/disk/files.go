@@ -103,6 +103,10 @@ func OpenFiles(fs vfs.FS, dir string, list func(*Manifest) ([]SegmentMeta, error
 		set := &FileSet{Manifest: m}
 		for _, sm := range metas {
 			seg, err := OpenSegment(fs, dir, sm)
+			if vfs.IsOutOfDescriptors(err) {
+				set.Close()
+				return nil, err
+			}
 			if err != nil {
 				set.Damage = append(set.Damage, DamageOf(SegmentName(dir, sm.ID), err))
 				set.err = cmp.Or(set.err, err)

@@ -208,6 +208,12 @@ func WriteManifest(fs vfs.FS, dir string, m *Manifest) error {
 		}
 		return err
 	}
+	d, err := vfs.OpenDir(fs, dir)
+	if err != nil {
+		_ = fs.Remove(tmp) // if this fails, the next edit removes it
+		return syncDirError(dir, err)
+	}
+	defer func() { _ = d.Close() }() // it holds no data
 	if err := fs.Rename(tmp, name); err != nil {
 		err = fmt.Errorf("rename %s: %w", tmp, err)
 		// On Btrfs and XFS a rename needs room. It has not happened if the old name can be removed.
@@ -218,14 +224,26 @@ func WriteManifest(fs vfs.FS, dir string, m *Manifest) error {
 		}
 		return &SyncError{Err: err}
 	}
-	return syncDir(fs, dir)
-}
-
-func syncDir(fs vfs.FS, dir string) error {
-	if err := fs.SyncDir(dir); err != nil {
+	if err := d.Sync(); err != nil {
 		return &SyncError{Err: fmt.Errorf("sync %s: %w", dir, err)}
 	}
 	return nil
+}
+
+// SyncDir makes new names durable, on which nothing relies yet.
+func SyncDir(fs vfs.FS, dir string) error {
+	if err := fs.SyncDir(dir); err != nil {
+		return syncDirError(dir, err)
+	}
+	return nil
+}
+
+// syncDirError returns a SyncError, unless no sync has begun for lack of a descriptor.
+func syncDirError(dir string, err error) error {
+	if vfs.IsOutOfDescriptors(err) {
+		return err
+	}
+	return &SyncError{Err: fmt.Errorf("sync %s: %w", dir, err)}
 }
 
 // ConfirmManifest makes sure that m, the manifest in the directory, is durable. If the last sync of
@@ -240,7 +258,7 @@ func ConfirmManifest(fs vfs.FS, dir string, m *Manifest, spares ...string) error
 	if err := changeName(fs, dir, spares); err != nil {
 		return err
 	}
-	return syncDir(fs, dir)
+	return SyncDir(fs, dir)
 }
 
 // changeName creates an empty file and removes it. If the disk has no room even for that, it
@@ -261,15 +279,17 @@ func changeName(fs vfs.FS, dir string, spares []string) error {
 }
 
 // SyncParents makes the name of a new directory durable, and the names of the directories above it,
-// which Open may also have created. It returns an error only for the direct parent, because the
+// which Open may also have created. A failed sync counts only for the direct parent, because the
 // process may have no permission to sync the others.
 func SyncParents(fs vfs.FS, path string) error {
 	dir := filepath.Dir(filepath.Clean(path))
 	if err := vfs.SyncName(fs, path); err != nil {
-		return &SyncError{Err: fmt.Errorf("sync %s: %w", dir, err)}
+		return syncDirError(dir, err)
 	}
 	for up := filepath.Dir(dir); up != dir; dir, up = up, filepath.Dir(up) {
-		_ = fs.SyncDir(up)
+		if err := fs.SyncDir(up); vfs.IsOutOfDescriptors(err) {
+			return err
+		}
 	}
 	return nil
 }

@@ -50,8 +50,9 @@ type LostKey struct {
 // NewSalvager returns a salvager for the store in dir. Call Load, then CopyTo, and always Close.
 // Salvager.Report lists what cannot be saved.
 func NewSalvager(ctx context.Context, fs vfs.FS, dir string, replicated bool) *Salvager {
+	shortage := &shortageWatch{FS: fs}
 	return &Salvager{
-		ctx: ctx, fs: disk.ReadOnly(fs), dir: dir, replicated: replicated, Report: SalvageReport{Damage: []disk.Damage{}, Lost: []LostKey{}},
+		ctx: ctx, fs: disk.ReadOnly(shortage), shortage: shortage, dir: dir, replicated: replicated, Report: SalvageReport{Damage: []disk.Damage{}, Lost: []LostKey{}},
 		keys: keydir.New(0), segments: map[uint32]*disk.Segment{}, files: map[uint32]*disk.Segment{},
 		entered: map[uint32]map[uint32]bool{}, lost: map[string]LostKey{},
 	}
@@ -62,6 +63,7 @@ type Salvager struct {
 	Collections bool // CopyTo has copied a part of a collection
 	ctx         context.Context
 	fs          vfs.FS // refuses changes
+	shortage    *shortageWatch
 	dir         string
 	replicated  bool
 	Report      SalvageReport
@@ -139,7 +141,7 @@ func (sv *Salvager) Load() error {
 			fmt.Sprintf("the entries after entry %d (%d in all) may not be committed: their values were copied, because they may have been acknowledged; their deletes were ignored", sv.limit, sv.beyond))
 	}
 	sv.keys.DropTombstones()
-	return nil
+	return sv.shortage.err
 }
 
 // open opens the files that the manifest names. If there is no readable manifest, it opens every

@@ -97,6 +97,8 @@ func (v *verifier) verify(seg *disk.Segment) error {
 	switch {
 	case err == nil:
 		r.Hints++
+	case vfs.IsOutOfDescriptors(err):
+		return err
 	case !errors.Is(err, iofs.ErrNotExist):
 		r.Damage = append(r.Damage, disk.DamageOf(disk.HintName(v.dir, seg.ID), err))
 	case live:

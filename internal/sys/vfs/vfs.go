@@ -135,8 +135,13 @@ func WriteFileAtomic(fsys FS, dir, name string, data []byte) error {
 	if err := WriteFileSync(fsys, tmp, data); err != nil {
 		return err
 	}
+	d, err := OpenDir(fsys, dir)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = d.Close() }() // it holds no data
 	if err := fsys.Rename(tmp, filepath.Join(dir, name)); err != nil {
 		return err
 	}
-	return fsys.SyncDir(dir)
+	return d.Sync()
 }

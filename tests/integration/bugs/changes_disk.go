@@ -41,11 +41,11 @@ var diskChanges = []change{
 	}},
 	// The directory is not synced after the manifest was replaced or a segment was created.
 	{"no-directory-sync", "bitcask TestCrashSoak", `soak_test.go.*(missing|does not exist|no such file|acknowledged|corrupt)`, edits{
-		{"bitcask/internal/disk/manifest.go", `if err := fs.SyncDir(dir); err != nil {
+		{"bitcask/internal/disk/manifest.go", `if err := d.Sync(); err != nil {
 		return &SyncError{Err: fmt.Errorf("sync %s: %w", dir, err)}
 	}
 	return nil`, `return nil`},
-		{"bitcask/internal/disk/segment.go", `if err := fs.SyncDir(dir); err != nil {`, `if err := error(nil); err != nil {`},
+		{"bitcask/internal/disk/segment.go", `if err := SyncDir(fs, dir); err != nil {`, `if err := error(nil); err != nil {`},
 	}},
 	// A leader counts the answers of followers to an entry that is not on its own disk yet.
 	{"answers-overtake-the-leaders-disk", "cluster TestPowerCutBetweenWriteAndSync", `the leader can still lose it`, edits{
@@ -66,7 +66,7 @@ var diskChanges = []change{
 	}},
 	// A power cut takes a directory that a killed first start has made, with all that was written since.
 	{"parents-stay-unsynced", "internal/server TestNodeThatWasKilledInItsFirstStartKeepsItsWritesAfterAPowerCut", `the write is lost|never: `, edits{
-		{"bitcask/internal/disk/manifest.go", `_ = fs.SyncDir(up)`, ``},
+		{"bitcask/internal/disk/manifest.go", `fs.SyncDir(up)`, `error(nil)`},
 	}},
 	// After a power loss, sealed segments take their preallocated space again.
 	{"seal-skips-its-sync", "bitcask TestSealedSegmentsWasteNoDiskAfterAPowerLoss", `bytes of the disk, but holds`, edits{

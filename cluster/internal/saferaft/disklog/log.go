@@ -11,6 +11,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/internal/trace"
 	"github.com/raftcask/raftcask/fsm"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // raft stores an entry on the leader's disk before it sends the entry to the followers. So each
@@ -46,8 +47,8 @@ import (
 // Log is raft's log. On a leader, StoreLogs may return before the entries are synced.
 //
 // raft continues after a failed StoreLogs. But after a failed sync, nobody knows what is on the
-// disk (fsyncgate), so Log ends the process. A full disk is different: the engine has taken the
-// entry back out of the log, raft steps down, and reads continue.
+// disk (fsyncgate), so Log ends the process. A full disk or a shortage of descriptors is different:
+// the engine has taken the entry back out of the log, raft steps down, and reads continue.
 type Log struct {
 	*fsm.LogStore
 	watch *Watch
@@ -101,6 +102,9 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 	err := l.store(entries)
 	if err == nil {
 		err = l.NoteFirst()
+		if vfs.IsOutOfDescriptors(err) {
+			l.OnCut(err) // raft will take the entries for lost, but they are in the log
+		}
 	}
 	if fn := l.OnStored.Load(); fn != nil {
 		(*fn)()
@@ -117,8 +121,9 @@ func (l *Log) DeleteRange(first, last uint64) error {
 }
 
 func (l *Log) check(err error, step string) error {
-	if err == nil || errors.Is(err, bitcask.ErrNoSpace) || errors.Is(err, bitcask.ErrClosed) ||
-		errors.Is(err, fsm.ErrOutdated) || errors.As(err, new(*fsm.DivergedError)) {
+	shortage := errors.Is(err, bitcask.ErrNoSpace) || vfs.IsOutOfDescriptors(err)
+	refused := errors.Is(err, bitcask.ErrClosed) || errors.Is(err, fsm.ErrOutdated) || errors.As(err, new(*fsm.DivergedError))
+	if err == nil || shortage || refused {
 		return err
 	}
 	err = fmt.Errorf("%s: %w", step, err)

@@ -162,6 +162,25 @@ func (l listenedFS) SyncDir(dir string) error {
 	return l.FS.SyncDir(dir)
 }
 
+func (l listenedFS) OpenDir(dir string) (vfs.Dir, error) {
+	d, err := vfs.OpenDir(l.FS, dir)
+	if err != nil {
+		return nil, err
+	}
+	return listenedDir{d, l.watch}, nil
+}
+
+type listenedDir struct {
+	vfs.Dir
+	watch *Watch
+}
+
+func (l listenedDir) Sync() error {
+	l.watch.answer() // it follows the sync of a file
+	defer l.watch.answer()
+	return l.Dir.Sync()
+}
+
 func (w *Watch) answer() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
