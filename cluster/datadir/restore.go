@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"time"
 
 	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
@@ -239,13 +238,10 @@ func (o *offline) beginWithSnapshot() error {
 			return err
 		}
 	}
-	index, err := o.raiseEtcdRevision(index, term)
-	if err != nil {
+	if err := o.raiseEtcdRevision(term); err != nil {
 		return err
 	}
-	o.store.ForgetBefore(index + 1) // the old cluster's log is no longer needed
-	index = firstIndex(index, o.store.LoggedTime(), time.Now())
-	if err := o.store.SkipTo(index); err != nil {
+	if err := o.skipIndexes(); err != nil {
 		return err
 	}
 	members := raft.Configuration{Servers: []raft.Server{saferaft.Voter(o.identity.Get().ID)}}
@@ -253,4 +249,13 @@ func (o *offline) beginWithSnapshot() error {
 		return fmt.Errorf("save the first snapshot: %w", err)
 	}
 	return o.stable.SetTerm(max(term, o.stable.Term()) + 1)
+}
+
+// commit adds an entry after the last applied one, in the same term.
+func (o *offline) commit(batch *bitcask.Batch) error {
+	index, term := o.store.Applied()
+	if err := o.logs.StoreLog(&raft.Log{Index: index + 1, Term: term, Type: raft.LogCommand, Data: batch.Bytes()}); err != nil {
+		return err
+	}
+	return o.store.Commit(index + 1)
 }

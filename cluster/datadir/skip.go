@@ -8,9 +8,13 @@ package datadir
 // cluster begins at an index that rises with time, faster than any log grows, it is above them all.
 
 import (
+	"errors"
+	"fmt"
 	"math/rand/v2"
+	"strconv"
 	"time"
 
+	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
@@ -22,19 +26,55 @@ const (
 	indexesPerMilli = 100
 	// indexEpochMillis is the beginning of 2025.
 	indexEpochMillis = 1_735_689_600_000
+	// untimedEntries is how far a log may get ahead of its time by entries that carry none, such as
+	// those of elections. The clock makes up for them within 0.1 s.
+	untimedEntries = 100 * indexesPerMilli
 )
+
+// skipIndexes drops the old cluster's log, and moves to the first index of the new one. If that
+// index follows the clock, it logs the time first. Otherwise, until its first write, the new cluster
+// would seem to be ahead of the clock to the next recovery or restore.
+func (o *offline) skipIndexes() error {
+	correction, err := o.clockCorrection()
+	if err != nil {
+		return err
+	}
+	now := time.Now()
+	last, term := o.store.Applied()
+	first, followsClock := firstIndex(last, o.store.LoggedTime()+correction, now)
+	if followsClock {
+		var batch bitcask.Batch
+		batch.Reset(term, now.UnixMilli()-correction)
+		if err := o.commit(&batch); err != nil {
+			return fmt.Errorf("log the time: %w", err)
+		}
+		last++
+	}
+	o.store.ForgetBefore(last + 1)
+	return o.store.SkipTo(first)
+}
+
+// clockCorrection returns how far the time of day is ahead of the times in the log, in ms.
+func (o *offline) clockCorrection() (int64, error) {
+	value, err := o.store.Get(keyspace.Clock)
+	if err != nil && !errors.Is(err, bitcask.ErrNotFound) {
+		return 0, fmt.Errorf("read the correction of the cluster's clock: %w", err)
+	}
+	millis, _ := strconv.ParseInt(string(value), 10, 64) // 0 if there is none
+	return millis, nil
+}
 
 // firstIndex returns the index for a new cluster whose data ends at an index and a time.
 //
 // The clock is of no use if it is behind the data, or if the old cluster was ahead of the clock.
 // The index then exceeds those of the old cluster, and differs from those of another restore.
-func firstIndex(last uint64, lastMillis int64, now time.Time) uint64 {
-	clockIsBehind := now.UnixMilli() <= max(lastMillis, indexEpochMillis)
-	clusterWasAhead := last > indexAt(lastMillis)
+func firstIndex(last uint64, lastMillis int64, now time.Time) (first uint64, followsClock bool) {
+	clockIsBehind := now.UnixMilli() < max(lastMillis, indexEpochMillis)
+	clusterWasAhead := last > indexAt(lastMillis)+untimedEntries
 	if clockIsBehind || clusterWasAhead {
-		return last + skipped + rand.Uint64N(skipped)
+		return last + skipped + rand.Uint64N(skipped), false
 	}
-	return indexAt(now.UnixMilli())
+	return max(indexAt(now.UnixMilli()), last+1), true
 }
 
 func indexAt(millis int64) uint64 {
