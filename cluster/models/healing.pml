@@ -3,14 +3,16 @@
 // Nodes remember each other's last applied entry, the watermark. A restored node is quarantined
 // when it hears a watermark beyond its log, or at once if the restore is declared. If too few
 // voters are left, a survey readmits it. An unnoticed rollback begins a second history, and a node
-// that returns with the old one becomes the last copy.
+// that returns with the old one becomes the last copy. If a read replica has the newest log, a
+// quarantined voter copies that log before anybody is readmitted.
 //
 // Promises, by the names of their violations:
 //   lost-write       No majority goes on without an acknowledged entry that some disk has (I20).
 //                    The exception is an unnoticed rollback: the majority includes a restored node,
 //                    and none of its members has a watermark from after that node's snapshot.
 //   stuck-survey     A survey never waits only for a last copy. Nor does it wait for a chosen node
-//                    that differs from the majority and has not been told so.
+//                    that differs from the majority and has not been told so. After declared restores,
+//                    it never waits only for the writes of a read replica.
 //   false-fork       No watermark of a node's own history seems abandoned to it. Otherwise the node
 //                    could ignore evidence, and so widen the exception of lost-write.
 //   old-quarantine   A superseded watermark quarantines no node of the majority. An entry is
@@ -26,6 +28,8 @@
 // Settings:
 //   N         The number of voters: 3 or 5. The last one leads at first. Five voters make only one
 //             write, and then one election after the restore.
+//   REPLICA   Node 0 is a read replica or a standby, and counts in N, which may be 2, 3 or 4.
+//             It needs DECLARED. To save states, the nodes do without watermarks.
 //   R         The nodes below R get a snapshot and are restored to it, once each, at any times.
 //   ENTRIES   How many entries follow the first one. Each election takes one.
 //   CLOCK     How entries get their times: see below.
@@ -50,6 +54,8 @@ mtype = {
 	all_answer,       // a readmission needs an answer from every member
 	floor,            // a readmitted node elects no candidate that is behind the chosen log
 	new_term,         // a readmitted node moves to a term above all that anybody remembers
+	copy_log,         // a quarantined voter copies the log of a read replica that is ahead
+	copy_first,       // nobody is readmitted before a voter has all of that log
 	outvote,          // a readmission does not wait for the writes of a last copy
 	tell_chosen,      // a survey tells the chosen node if its log differs
 	ignore_abandoned, // a node ignores the watermarks of an abandoned history
@@ -68,6 +74,13 @@ mtype = {
 #ifndef CLOCK
 #define CLOCK EXACT
 #endif
+
+#ifdef REPLICA
+#define VOTERS (ALL & ~ONE(0))
+#else
+#define VOTERS ALL
+#endif
+#define VOTES(n) HAS(VOTERS, n)
 
 // Entries are numbered in the order in which they are made, in whichever history. A log or a
 // watermark is the number of its last entry. A rank orders entries by term and index.
@@ -116,7 +129,11 @@ byte i, j, set, chosen, firstVoter; // scratch: 0 between steps, so that they ad
 #define PEER2(n)         ((n + 2) % 3)
 #define OUTVOTED(n)      (DIFFER(n, PEER1(n)) && DIFFER(n, PEER2(n)) && !DIFFER(PEER1(n), PEER2(n)))
 #define SUPERSEDES(n, e) (FORKED(APPLIED(n), e) && loggedAt[APPLIED(n)] > loggedAt[e])
+#ifdef REPLICA
+#define SUPERSEDED(e)    false
+#else
 #define SUPERSEDED(e)    (SUPERSEDES(0, e) + SUPERSEDES(1, e) + SUPERSEDES(2, e) >= 2)
+#endif
 
 inline stepDown(n) {
 	REMOVE(leaders, n);
@@ -171,6 +188,9 @@ inline hear(to, from) {
 
 // Node.Meet and Group.checkHistory
 inline meet(n) {
+#ifdef REPLICA
+	skip
+#else
 	hear(n, me);
 	hear(me, n);
 	if
@@ -179,6 +199,7 @@ inline meet(n) {
 		WHEN(me < R) REMOVE(unmet[me], n) END;
 		WHEN(n < R) REMOVE(unmet[n % R], me) END
 	fi
+#endif
 }
 
 inline exchange(n) { d_step {
@@ -221,7 +242,7 @@ inline append() {
 }
 
 inline write() { d_step {
-	HAS(leaders, me) && !acks[me] && entries < (N == 3 -> ENTRIES : 1) ->
+	HAS(leaders, me) && !acks[me] && entries < (N < 5 -> ENTRIES : 1) ->
 	append()
 } }
 
@@ -239,7 +260,7 @@ inline replicate(l) { d_step {
 		disk[me].log = disk[l].log;
 		APPLIED(me) = MAX(APPLIED(me), APPLIED(l));
 		REMOVE(justStarted, me);
-		WHEN(acks[l]) ADD(acks[l], me) END;
+		WHEN(acks[l] && VOTES(me)) ADD(acks[l], me) END;
 		printf("%d stores entry %d from %d, and has applied %d\n", me, disk[me].log, l, APPLIED(me))
 	:: else -> // divergence.checkEntries
 		printf("%d refuses the entries of %d\n", me, l);
@@ -248,7 +269,7 @@ inline replicate(l) { d_step {
 } }
 
 inline commit() { d_step {
-	MAJORITY(acks[me], ALL) ->
+	MAJORITY(acks[me], VOTERS) ->
 	printf("%d applies and acknowledges entry %d\n", me, disk[me].log);
 	for (i : 1 .. entries) { WHEN(FORKED(i, disk[me].log)) ADD(set, i) END };
 	checkLoss(acks[me], acknowledged & set);
@@ -266,9 +287,10 @@ inline learnTerm(n) { d_step {
 
 // ---- Elections. The variable set has the candidate and its voters, and a refusal empties it.
 
-#define CAMPAIGNS (entries < ENTRIES && TAKES_PART(me) && (N == 3 || restored))
+#define CAMPAIGNS (entries < ENTRIES && VOTES(me) && TAKES_PART(me) && (N < 5 || restored))
 #define GRANTS(v) \
-	(v != me && TAKES_PART(v) && disk[v].term <= disk[me].term && LOG_END(me) >= LOG_END(v))
+	(v != me && VOTES(v) && TAKES_PART(v) && disk[v].term <= disk[me].term && \
+	 LOG_END(me) >= LOG_END(v))
 #define HIGHER_TERM(v) (LOG_END(me) / 8 > LOG_END(v) / 8)
 #ifdef ANY_LOG
 #define OLD_LEADER(v) SUPERSEDED(disk[me].log)
@@ -317,6 +339,13 @@ inline win() {
 	append()
 }
 
+inline electAlone() { d_step {
+	CAMPAIGNS && VOTERS == ONE(me) ->
+	set = ONE(me); // it counts no votes, so it checks no floor
+	win();
+	set = 0
+} }
+
 inline electOfThree(v) { d_step {
 	CAMPAIGNS && GRANTS(v) ->
 	printf("%d asks %d for a vote\n", me, v);
@@ -358,6 +387,15 @@ inline readmit(answering) {
 	REMOVE(quarantined, me)
 }
 
+// Node.copyLog. It may stop after any entry, so a step copies one, in place of those that conflict.
+inline copyEntry() {
+	for (i : 1 .. entries) { WHEN(!j && CONTAINS(chosen, i) && !CONTAINS(me, i)) j = i END };
+	printf("%d copies entry %d from %d\n", me, j, chosen);
+	disk[me].term = MAX(disk[me].term, TERM(disk[chosen].log));
+	disk[me].log = j;
+	APPLIED(me) = MAX(APPLIED(me), MIN(j, APPLIED(chosen)))
+}
+
 // Case.outage in package triage. The variable set gets the nodes whose writes the chosen log lacks.
 inline triage(answering) {
 	set = 0;
@@ -370,29 +408,32 @@ inline triage(answering) {
 	if
 	:: set ->
 		printf("%d waits, because the log of %d lacks writes\n", me, chosen);
-		PROMISE(!SUBSET(set, lastCopies), "stuck-survey")
-	:: !set && HAS(quarantined, me) -> readmit(answering)
+		PROMISE(!SUBSET(set, lastCopies), "stuck-survey");
+		PROMISE((set & VOTERS) || FORKED(disk[0].log, disk[chosen].log), "stuck-survey")
+	:: !set && !VOTES(chosen) && ON(copy_first) -> WHEN(HAS(quarantined, me)) copyEntry() END
+	:: !set && (VOTES(chosen) || !ON(copy_first)) && HAS(quarantined, me) -> readmit(answering)
 	:: else -> readmitFloor[me] = MIN(readmitFloor[me], LOG_END(chosen)) // Node.reviewReadmission
 	fi
 }
 
 // Node.survey chooses the most advanced log. The variable set gets the sound voters.
 inline survey(answering) { d_step {
-	(HAS(quarantined, me) || ON_PROBATION(me)) && HAS((answering) & ~lastCopies, me) &&
+	(HAS(quarantined, me) || ON_PROBATION(me)) && HAS((answering) & VOTERS & ~lastCopies, me) &&
 	((answering) == ALL || !ON(all_answer)) ->
 	printf("%d surveys the logs\n", me);
 	chosen = me;
 	for (i : 0 .. N - 1) {
 		WHEN(HAS(answering, i))
 			WHEN(TAKES_PART(i) && !ON_PROBATION(i)) ADD(set, i) END;
-			WHEN(!HAS(lastCopies, i) && LOG_END(i) > LOG_END(chosen)) chosen = i END
+			WHEN(HAS(VOTERS & ~lastCopies, i) && LOG_END(i) > LOG_END(chosen)) chosen = i END
 		END
 	};
+	WHEN(!VOTES(0) && LOG_END(0) > LOG_END(chosen) && ON(copy_log)) chosen = 0 END;
 #ifndef DECLARED // Node.showHistory
 	WHEN(DIFFER(me, chosen) && ON(tell_chosen)) diverged = true END;
 	PROMISE(diverged || !OUTVOTED(chosen) || chosen == me, "stuck-survey");
 #endif
-	WHEN(!MAJORITY(set, ALL)) triage(answering) END;
+	WHEN(!MAJORITY(set, VOTERS)) triage(answering) END;
 	set = 0; chosen = 0; i = 0; j = 0
 } }
 
@@ -451,8 +492,10 @@ inline restore() { d_step {
 	stepDown(me);
 	ADD(restored, me);
 	REMOVE(lastCopies, me);
+#ifndef REPLICA
 	found[me] = LOG_END(me);
 	unmet[me] = ALL & ~ONE(me);
+#endif
 #ifdef DECLARED
 	WHEN(ON(declaration)) ADD(quarantined, me) END;
 #endif
@@ -481,7 +524,7 @@ inline finishLoading() { d_step {
 #ifdef RETURN
 #define SEARCHING true
 #else
-#define SEARCHING (!unnoticed && (N == 3 || entries < ENTRIES))
+#define SEARCHING (!unnoticed && (N < 5 || entries < ENTRIES))
 #endif
 
 active [N] proctype node() provided (SEARCHING) {
@@ -491,7 +534,10 @@ active [N] proctype node() provided (SEARCHING) {
 	:: EACH(replicate)
 	:: commit()
 	:: EACH(learnTerm)
-#if N == 3
+#ifdef REPLICA
+	:: electAlone()
+	:: EACH(electOfThree)
+#elif N == 3
 	:: EACH(electOfThree)
 	:: EACH(overrule)
 	:: becomeLastCopy()
