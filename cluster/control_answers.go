@@ -245,8 +245,12 @@ func (req compareRequest) answer(_ context.Context, n *Node, _ string, a *compar
 	})
 }
 
-func (logRequest) answer(_ context.Context, n *Node, _ string, a *logAnswer) error {
-	return n.answerLocally(&a.answerHead, func() error {
+func (req logRequest) answer(_ context.Context, n *Node, from string, a *logAnswer) error {
+	return n.answerLocally(&a.answerHead, func() (err error) {
+		if req.Piece != nil {
+			a.Piece, err = n.exports.read(n.group, from, *req.Piece)
+			return err
+		}
 		a.Impaired, a.Disk, a.Log = n.group.impaired(), n.diskState(), n.group.reportLog()
 		return nil
 	})

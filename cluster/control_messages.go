@@ -233,13 +233,17 @@ type (
 	}
 
 	// logRequest asks where a node's log ends, and who votes in it. It needs feature level 3.
-	logRequest struct{}
-	logAnswer  struct {
+	// With Piece, it asks for a part of that log instead. Releases up to 0.10 ignore the field.
+	logRequest struct {
+		Piece *pieceArgs `json:"piece,omitempty"`
+	}
+	logAnswer struct {
 		answerHead
 		Impaired    string     `json:"impaired,omitempty"`
 		Quarantined bool       `json:"sidelined,omitempty"` // only a damaged node says so
 		Disk        *DiskState `json:"disk,omitempty"`
 		Log         *logReport `json:"log,omitempty"` // nil if the log cannot be read
+		Piece       *logPiece  `json:"piece,omitempty"`
 	}
 
 	// outdatedRequest tells a node that its directory is from an earlier life of the node. It needs

@@ -128,6 +128,17 @@ func (u *supervisor) pauseLocked() {
 	}
 }
 
+// whilePaused pauses raft, and lets no instance start until fn returns.
+func (u *supervisor) whilePaused(fn func() error) error {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.closed || u.retired {
+		return ErrClosed
+	}
+	u.pauseLocked()
+	return fn()
+}
+
 // resume starts raft again. First it calls prepare, while raft does not run.
 func (u *supervisor) resume(prepare func() error) error {
 	u.mu.Lock()

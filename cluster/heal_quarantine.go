@@ -24,7 +24,7 @@ import (
 // readmission (datadir.Pardon), by which a cluster comes back from snapshots of all its volumes.
 // The node asks every member that anybody remembers (heal_survey.go). If all of them answer, and
 // the most advanced log of a voter contains all other logs, the node goes on under its old id, on
-// two conditions:
+// two conditions. (If a node without a vote is ahead, a voter first copies its log: heal_fetch.go.)
 //
 //   - Forgotten entries. It helps to elect no candidate whose log ends before the most advanced
 //     one. If any voter still has an entry that this node had helped to commit, then by Raft's
@@ -66,7 +66,7 @@ func (q *quarantine) why() *quarantineCause { return q.cause.Load() }
 // declared reports whether this node is quarantined because an operator has marked it as restored.
 func (q *quarantine) declared() bool {
 	side := q.cause.Load()
-	return side != nil && side.detail == restored.Evidence
+	return side != nil && restored.IsDeclared(side.detail)
 }
 
 // takesPart returns an error if this node is quarantined.

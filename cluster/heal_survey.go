@@ -12,6 +12,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
 	"github.com/raftcask/raftcask/cluster/internal/triage"
 	"github.com/raftcask/raftcask/fsm"
+	"github.com/raftcask/raftcask/internal/data/restored"
 )
 
 // Without a leader, a node with a fault collects the facts for package triage itself. No single
@@ -33,6 +34,10 @@ type logReport struct {
 	Applied   uint64    `json:"applied,omitempty"`
 	Point     fsm.Point `json:"point,omitzero"` // of the entry Applied
 	Manual    bool      `json:"manual,omitempty"`
+}
+
+func (r *logReport) hasVoter(id string) bool {
+	return slices.Contains(r.Voters, id) || slices.Contains(r.Earlier, id)
 }
 
 // reportLog returns nil if the log cannot be read.
@@ -74,9 +79,7 @@ func (g *Group) reportLog() *logReport {
 func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
 	declared := n.group != nil && n.group.quarantine.declared()
 	if declared { // first, so that others has the nodes at all seeds that answer
-		listed, _ := n.gossip.SilentInLists(ctx, n.cfg.Join) // Silent has the names that cannot be resolved
-		c.SilentSeeds = append(n.gossip.Silent(n.cfg.Join), listed...)
-		c.Listens = len(n.others()) == 0 && time.Since(n.opened) < listenTime
+		n.addUnknownMembers(ctx, &c)
 	}
 	answers, ids := map[string]*logAnswer{}, n.others()
 	if n.group != nil {
@@ -98,9 +101,14 @@ func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
 		d.readmission.Term = max(d.readmission.Term, a.Log.Term+1)
 		remembered = slices.Concat(remembered, a.Log.Voters, a.Log.Earlier, a.Log.Members, a.Log.Witnesses)
 		outvoted := a.Disk != nil && a.Disk.Fault == datadir.LastCopy // it will never be a candidate
-		if slices.Contains(slices.Concat(a.Log.Voters, a.Log.Earlier), id) && !outvoted && a.Log.End.Compare(best.End) > 0 {
+		order := a.Log.End.Compare(best.End)
+		sparesCopy := order == 0 && a.Log.hasVoter(id) && !best.hasVoter(chosen)
+		if !outvoted && (order > 0 || sparesCopy) {
 			chosen, best = id, a.Log
 		}
+	}
+	if !best.hasVoter(chosen) {
+		c.Source, d.source = chosen, logSource{chosen, best}
 	}
 	if chosen == "" {
 		remembered = append(remembered, ids...)
@@ -143,6 +151,19 @@ func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
 	}
 	d.Step, d.readmission.Floor = triage.Decide(c), best.End
 	return d
+}
+
+// addUnknownMembers says where a directory that was marked as restored looks for members that have
+// joined after its snapshot.
+func (n *Node) addUnknownMembers(ctx context.Context, c *triage.Case) {
+	c.Named = restored.Members(n.identity.Get().SetBack)
+	tried := n.gossip.Tried()
+	if c.Named == nil {
+		listed, _ := n.gossip.SilentInLists(ctx, n.cfg.Join) // Silent has the names that cannot be resolved
+		c.SilentSeeds = append(n.gossip.Silent(n.cfg.Join), listed...)
+	}
+	mayBeSought := len(n.others()) == 0 && time.Since(n.opened) < listenTime
+	c.Listens = mayBeSought || !tried
 }
 
 // runningMembers returns the nodes of this cluster that gossip shows. They may have joined after all

@@ -2,6 +2,10 @@ package server
 
 import (
 	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -11,12 +15,12 @@ import (
 )
 
 // restore stops a machine, gives it a snapshot, and does what "raftcask cask mark-restored" does.
-func (m *rackMachine) restore(snapshot *simdisk.Mem) {
+func (m *rackMachine) restore(snapshot *simdisk.Mem, members ...string) {
 	m.rack.kill(m)
 	m.disk = snapshot
 	identity, err := datadir.OpenIdentity(m.disk, rackDir, "")
 	if err == nil {
-		err = identity.Update(func(id *datadir.Identity) error { id.SetBack = restored.Evidence; return nil })
+		err = identity.Update(func(id *datadir.Identity) error { id.SetBack = restored.Declare(members); return nil })
 	}
 	if err != nil {
 		m.rack.t.Fatal(err)
@@ -100,5 +104,184 @@ func TestSnapshotFromBeforeAHealingDoesNotWaitForItsOwnNode(t *testing.T) {
 		third.restore(snapshot)
 		r.start(second, third)
 		r.awaitDisk(third, third, "they may lack writes of n3")
+	})
+}
+
+// addReplica adds a read replica that keeps only about so much of its log.
+func (r *rack) addReplica(logBytes int64) *rackMachine {
+	m := &rackMachine{rack: r, name: "replica", ip: r.machines[len(r.machines)-1].ip.Next(), disk: simdisk.NewMem()}
+	m.free.Store(1 << 40)
+	r.machines = append(r.machines, m)
+	for _, each := range r.machines {
+		each.change = func(cfg *Config) { cfg.BootstrapExpect = 0 }
+	}
+	m.change = func(cfg *Config) {
+		cfg.BootstrapExpect, cfg.NonVoter = 0, true
+		cfg.Limits.SnapshotBytes, cfg.Limits.TrailingBytes = 2*logBytes, logBytes
+	}
+	m.start()
+	r.awaitReady()
+	return m
+}
+
+func (r *rack) awaitReady() {
+	r.t.Helper()
+	r.await("all nodes are ready", func() bool {
+		return !slices.ContainsFunc(r.machines, func(m *rackMachine) bool { return !m.ready() })
+	})
+}
+
+// restoreBefore stops and marks all nodes. Only the last machine keeps what happens in later.
+func (r *rack) restoreBefore(later func()) {
+	var snapshots []*simdisk.Mem
+	for _, m := range r.machines {
+		snapshots = append(snapshots, m.disk.KillClone())
+	}
+	later()
+	r.set("order", "paid")
+	time.Sleep(2 * time.Second)
+	r.kill(r.machines...)
+	last := len(r.machines) - 1
+	snapshots = append(snapshots[:last], r.machines[last].disk)
+	for i, m := range r.machines {
+		m.restore(snapshots[i])
+	}
+}
+
+// writePages writes pages of 32 KiB in a new term.
+func (r *rack) writePages(count int) {
+	leader := r.leader()
+	r.kill(leader)
+	leader.start()
+	r.awaitReady()
+	for i := range count {
+		r.set(fmt.Sprint("page", i), restoredPage)
+	}
+	time.Sleep(time.Second)
+}
+
+var restoredPage = strings.Repeat("x", 32<<10)
+
+func TestRestoredClusterServesTheNewestDataOfItsReplica(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		voters   int
+		logBytes int64
+	}{
+		"one voter, from the log":         {1, 64 << 20},
+		"three voters, from the snapshot": {3, 32 << 10},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRack(t, c.voters, nil, func(r *rack) {
+				replica := r.addReplica(c.logBytes)
+				r.restoreBefore(func() { r.writePages(40) })
+				r.start(r.machines[:c.voters]...)
+				r.awaitDisk(r.machines[0], r.machines[0], "waits for replica")
+				replica.start()
+				r.awaitReady()
+				r.mustHave("order", "paid")
+				r.mustHave("page0", restoredPage)
+				r.set("order", "sent")
+				r.mustHave("order", "sent")
+			})
+		})
+	}
+}
+
+func TestRestoredVotersTakeTheDataOfAStandbyThatJoinedLater(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, nil, func(r *rack) {
+		r.restoreBefore(func() { r.add() })
+		r.start(r.machines...)
+		r.awaitReady()
+		r.mustHave("order", "paid")
+	})
+}
+
+func TestPowerCutsDuringTheCopyFromAReplicaLoseNothing(t *testing.T) {
+	t.Parallel()
+	withRack(t, 1, nil, func(r *rack) {
+		voter, replica := r.machines[0], r.addReplica(32<<10)
+		r.restoreBefore(func() { r.writePages(3) })
+		disk, newest := voter.disk, replica.disk.KillClone()
+		var copying atomic.Bool
+		cuts := make(chan *simdisk.Mem, 1000)
+		voter.hook = func(op simdisk.Op) *simdisk.Fault {
+			if copying.Load() && op.Kind == simdisk.OpSync && !strings.Contains(r.log.String(), "copied the newest data") {
+				cuts <- disk.CrashClone(rand.New(rand.NewPCG(uint64(op.Seq), 0)))
+			}
+			return nil
+		}
+		voter.start()
+		r.awaitDisk(voter, voter, "waits for replica")
+		copying.Store(true)
+		replica.start()
+		r.awaitReady()
+		if len(cuts) == 0 {
+			t.Error("the copy has synced nothing")
+		}
+		for len(cuts) > 0 {
+			r.kill(voter, replica)
+			voter.disk, replica.disk = <-cuts, newest.KillClone()
+			r.start(voter, replica)
+			r.await("the voter has the newest data", func() bool { return voter.do("GET order") == "paid" })
+		}
+	})
+}
+
+func TestRestoredVoterKeepsItsWritesIfTheReplicaHasAnotherHistory(t *testing.T) {
+	t.Parallel()
+	withRack(t, 1, nil, func(r *rack) {
+		voter, replica := r.machines[0], r.addReplica(64<<20)
+		old := voter.disk.KillClone()
+		r.writePages(10)
+		r.kill(voter, replica)
+		voter.disk = old
+		voter.start()
+		r.set("lock", "bob")
+		time.Sleep(time.Second)
+		voter.restore(voter.disk.KillClone())
+		replica.restore(replica.disk)
+		r.start(voter, replica)
+		r.awaitDisk(voter, voter, "they may lack writes of n1")
+		r.mustNotLead(voter)
+	})
+}
+
+func TestClusterThatShrankToOneNodeComesBackFromItsSnapshot(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, nil, func(r *rack) {
+		roles := r.roles()
+		last := roles[0]
+		for _, m := range roles[1:] {
+			r.await(m.name+" is removed", func() bool {
+				last.do("RAFTCASK REMOVE " + m.name)
+				return m.node() == nil || m.node().Removed()
+			})
+			r.kill(m)
+		}
+		r.work()
+		last.restore(last.disk.KillClone())
+		last.start()
+		r.awaitDisk(last, last, "mark-restored DIR --members")
+		last.restore(last.disk.KillClone(), last.name, "n4")
+		last.start()
+		r.awaitDisk(last, last, "n4 of --members")
+		last.restore(last.disk.KillClone(), last.name)
+		last.start()
+		r.await("the node serves", func() bool { return last.do("GET tick") == "4" })
+	})
+}
+
+func TestMembersThatTheOperatorLeavesOutAreStillAwaited(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, nil, func(r *rack) {
+		r.kill(r.machines...)
+		for _, m := range r.machines[:2] {
+			m.restore(m.disk, "n1", "n2")
+			m.start()
+		}
+		r.mustNotLead(r.machines[:2]...)
+		r.awaitDisk(r.machines[0], r.machines[0], "waits for n3")
 	})
 }

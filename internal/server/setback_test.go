@@ -316,7 +316,6 @@ func (r *rack) putAllBack() {
 func TestRestoreThatMayLoseAWriteAsksForAPerson(t *testing.T) {
 	t.Parallel()
 	for name, restore := range map[string]func(r *rack){
-		"a standby has more": func(r *rack) { r.add(); r.putAllBack() },
 		"a store is damaged": func(r *rack) { r.putAllBack(); r.machines[0].flipAt(rackStore+"/MANIFEST", 40) },
 		"a disk is empty":    func(r *rack) { r.putAllBack(); r.machines[0].disk = simdisk.NewMem() },
 		"manual repair": func(r *rack) {
@@ -336,6 +335,20 @@ func TestRestoreThatMayLoseAWriteAsksForAPerson(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestUndeclaredRestoreGoesOnWithTheNewestDataOfAStandby(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, nil, func(r *rack) {
+		standby := r.add()
+		r.putAllBack()
+		for _, m := range slices.Backward(r.machines) {
+			r.start(m)
+			time.Sleep(time.Second)
+		}
+		r.awaitReady()
+		r.mustHave("newest", standby.name)
+	})
 }
 
 func TestRestoreWaitsForAStandbyThatMayHaveMore(t *testing.T) {

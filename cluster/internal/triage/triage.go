@@ -26,9 +26,12 @@ type Case struct {
 	// nil if the cluster cannot be asked.
 	Members []Member
 	Leader  string // the id of the leader, if it has just confirmed that it leads
+	Source  string // the id of the member with the chosen log, if no voter has that log
 
 	// A directory that was marked as restored may be older than some members. So it also waits for
-	// the addresses in --join. If it knows nobody, it listens briefly for members that look for it.
+	// the members that the operator has named, or else for the addresses in --join. If it knows
+	// nobody, it listens briefly for members that look for it.
+	Named       []string
 	SilentSeeds []string
 	Listens     bool
 }
@@ -51,7 +54,7 @@ type Member struct {
 	// damage may do so.
 	Votes bool
 	// Writes compares what it has committed with the leader's log. Without a leader, it compares
-	// its whole log with the most advanced one of a voter, which is the chosen log.
+	// its whole log with the most advanced one, which is the chosen log.
 	Writes Comparison
 }
 
@@ -75,6 +78,7 @@ const (
 	Keep                 // the node may have the last copy of writes, so it is never healed
 	Heal                 // the node gives up its id, and gets the data from the leader
 	Resume               // the node was set back, and votes again under its id
+	Copy                 // the node was set back, and copies the log of Case.Source
 )
 
 // Step is what happens next.
@@ -89,6 +93,7 @@ type Step struct {
 // The commands that end a wait.
 const (
 	salvage    = "raftcask cask salvage DIR COPY"
+	marking    = "raftcask cask mark-restored DIR --members NAME,..."
 	recovering = "raftcask recover DIR..."
 )
 
@@ -131,11 +136,14 @@ func (c *Case) outage() (step Step, stuck bool) {
 	if unsure := c.names(mayLoseWrites); unsure != "" {
 		return recovery("too few voters are sound, and they may lack writes of " + unsure), true
 	}
-	if !c.isMajority(func(m Member) bool { return m.Votes || resumes(m) }) {
+	if !c.isMajority(func(m Member) bool { return m.Votes || resumes(m) || c.copies(m) }) {
 		return recovery("too few voters are left for a majority"), true
 	}
 	if manual := c.names(func(m Member) bool { return m.Manual }); manual != "" {
 		return recovery("too few voters are sound, and --manual-repair is set on " + manual), true
+	}
+	if c.Source != "" {
+		return c.copying(), true
 	}
 	if resumes(c.Node) {
 		return c.readmission(), true
@@ -143,17 +151,50 @@ func (c *Case) outage() (step Step, stuck bool) {
 	return Step{Reason: "a leader"}, true
 }
 
+// copies reports whether a member can copy the chosen log from a node without a vote.
+func (c *Case) copies(m Member) bool { return c.Source != "" && m.Fault == datadir.SetBack && m.Voter }
+
+// copying returns the step while only nodes without a vote have the chosen log.
+func (c *Case) copying() Step {
+	step := Step{Reason: "a voter to copy the newest data from " + datadir.NameOf(c.Source), Command: recovering, Advice: "If no voter can: " + recovery("").Advice}
+	if !c.copies(c.Node) {
+		return step
+	}
+	if wait := c.readmission(); wait.Action != Resume {
+		return wait
+	}
+	step.Action = Copy
+	return step
+}
+
+// CopyFailed returns the step for a node that could not carry out Copy.
+func CopyFailed(source string, err error) Step {
+	step := recovery("it cannot copy the newest data from " + datadir.NameOf(source) + ": " + err.Error())
+	step.Advice = "It keeps trying. If you cannot remove the cause: " + step.Advice
+	return step
+}
+
 // readmission returns the step for a node that may vote again, as far as the known members go.
 func (c *Case) readmission() Step {
 	if c.Listens {
 		return Step{Reason: "members that it may not know"}
 	}
+	for _, name := range c.Named {
+		if c.count(func(m Member) bool { return m.Answers && datadir.NameOf(m.ID) == name }) == 0 {
+			return awaitUnknown(name, "--members")
+		}
+	}
 	if len(c.SilentSeeds) == 0 {
 		return Step{Action: Resume}
 	}
-	seeds := strings.Join(c.SilentSeeds, " and ")
-	return Step{Reason: seeds + " of --join, which may have newer data than the nodes that answer", Command: recovering,
-		Advice: "Start " + seeds + ", or take out of --join what is no member. If you cannot: " + recovery("").Advice}
+	return awaitUnknown(strings.Join(c.SilentSeeds, " and "), "--join")
+}
+
+// awaitUnknown returns the wait for nodes that only a flag names.
+func awaitUnknown(nodes, flag string) Step {
+	return Step{Reason: nodes + " of " + flag + ", which may have newer data than the nodes that answer", Command: marking,
+		Advice: "Start " + nodes + ". If " + flag + ` has nodes that are no longer members, stop this node, and name all current members in "` + marking +
+			`". If a member is lost: ` + recovery("").Advice}
 }
 
 // healing returns the step for a node that asks a leader. The leader must be a good copy, and the

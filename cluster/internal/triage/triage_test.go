@@ -92,6 +92,12 @@ func (w *model) caseOf(node, leader int) Case {
 	chosen := w.longest(func(m machine) bool { return m.votes() || m.state == setBack && leader < 0 })
 	c := Case{Members: make([]Member, 0, len(w.machines))}
 	for i, m := range w.machines {
+		hasLog := m.votes() || m.state == setBack
+		if leader < 0 && hasLog && m.writes > chosen {
+			chosen, c.Source = m.writes, name(i)
+		}
+	}
+	for i, m := range w.machines {
 		member := Member{
 			ID: name(i), Voter: m.voter, Answers: m.state != down && m.state != emptied, Replaced: m.state == emptied,
 			Manual: w.manual, Fault: faults[m.state], Stuck: m.state == lastCopy || w.manual && m.state != sound, Votes: m.votes(),
@@ -125,8 +131,11 @@ func (w *model) advance() (waits map[int]Step, moved bool) {
 		if m.state == sound || m.state == down || m.state == emptied {
 			continue
 		}
-		step := Decide(w.caseOf(i, leader))
+		c := w.caseOf(i, leader)
+		step := Decide(c)
 		switch {
+		case step.Action == Copy:
+			w.copyLog(i, w.machines[c.Source[1]-'0'])
 		case step.Action == Heal:
 			w.heal(i, leader, step)
 		case step.Action == Resume:
@@ -168,6 +177,14 @@ func (w *model) heal(i, leader int, step Step) {
 		w.t.Fatalf("%v: without %s, the cluster cannot commit", w.begin, name(i))
 	}
 	w.machines[i] = machine{sound, w.machines[leader].writes, m.voter}
+}
+
+func (w *model) copyLog(i int, source machine) {
+	m := &w.machines[i]
+	if w.manual || m.state != setBack || m.writes >= source.writes {
+		w.t.Fatalf("%v: %s replaces its log, but should not", w.begin, name(i))
+	}
+	m.writes = source.writes
 }
 
 // resume lets all voters that were set back vote. Their floor lets only the longest log win.

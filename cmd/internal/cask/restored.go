@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"path/filepath"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -16,11 +17,15 @@ import (
 )
 
 func newMarkRestored() *cobra.Command {
-	return newCommand("mark-restored DIR", "Declare that a node's directory comes from a volume snapshot or a copy",
+	var members []string
+	cmd := newCommand("mark-restored DIR", "Declare that a node's directory comes from a volume snapshot or a copy",
 		`Declare that the data directory of a stopped node comes from a volume snapshot or a
 copy. Run it for each restored directory, before its node starts. The nodes may then
 start in any order. Give them all current members in --join: a snapshot does not know
 the members that joined later.
+
+The node waits for every address in --join. If the cluster has shrunk, and --join still
+has removed nodes, name all current members in --members. It then waits for those.
 
 A marked node neither votes nor serves with its old data. If the other nodes have a
 leader, it copies their data. Otherwise it waits until all members answer, and the
@@ -28,9 +33,31 @@ cluster goes on with the newest data among them.
 
 The command changes only identity.json, keeps its owner, and can be repeated.`,
 		func(cmd *cobra.Command, _ *options, args []string) (cli.Result, bool, error) {
-			r, err := markRestored(cli.ComputerOf(cmd.Context()), args[0])
+			if cmd.Flags().Changed("members") {
+				if err := checkMembers(members); err != nil {
+					return nil, false, err
+				}
+			}
+			r, err := markRestored(cli.ComputerOf(cmd.Context()), args[0], members)
 			return r, true, err
 		})
+	cmd.Flags().StringSliceVar(&members, "members", nil, fmt.Sprintf("the `names` of all current members, at most %d; the node waits for them instead of the addresses in --join", maxMembers))
+	return cmd
+}
+
+// maxMembers limits --members, which each status of the node repeats.
+const maxMembers = 256
+
+func checkMembers(names []string) error {
+	if len(names) == 0 || len(names) > maxMembers {
+		return cli.Usagef("--members takes 1 to %d names", maxMembers)
+	}
+	for _, name := range names {
+		if datadir.CheckName(name) != nil || datadir.NameOf(name) != name {
+			return cli.Usagef("--members takes the names that the nodes have in --id, such as n1,n2,n3, not %.80q", name)
+		}
+	}
+	return nil
 }
 
 // marked is the result of mark-restored.
@@ -40,7 +67,7 @@ type marked struct {
 	ClusterID string `json:"cluster_id"`
 }
 
-func markRestored(on *cli.Computer, dir string) (r marked, err error) {
+func markRestored(on *cli.Computer, dir string, members []string) (r marked, err error) {
 	_, err = vfs.ReadFile(on.Disk(), filepath.Join(dir, datadir.IdentityFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return r, fmt.Errorf("%s is not the data directory of a node: it has no %s; name the directory of --data, with its volume mounted", dir, datadir.IdentityFile)
@@ -62,11 +89,14 @@ func markRestored(on *cli.Computer, dir string) (r marked, err error) {
 		if id.ClusterID == "" {
 			return fmt.Errorf("node %s was in no cluster yet, so %s has no data: start the node with --join and an empty directory", id.Name, dir)
 		}
+		if len(members) > 0 && !slices.Contains(members, id.Name) {
+			return fmt.Errorf("%s belongs to node %s, which --members lacks: name all current members", dir, id.Name)
+		}
 		r = marked{Dir: dir, NodeID: id.Name, ClusterID: id.ClusterID}
 		if id.SetBack == "" {
 			id.Witnesses = nil // members at the time of an earlier restore, which may have left
 		}
-		id.SetBack = restored.Evidence
+		id.SetBack = restored.Declare(members)
 		return id.Refuse(dir)
 	})
 	return r, err

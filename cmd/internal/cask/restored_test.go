@@ -5,10 +5,14 @@ package cask
 import (
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/internal/data/restored"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 func TestMarkRestoredKeepsTheOwnerAndCanBeRepeated(t *testing.T) {
@@ -51,4 +55,19 @@ func TestMarkRestoredRefusesARunningNodeAndOtherDirectories(t *testing.T) {
 		t.Errorf("a refusal leaves %v", left)
 	}
 	run(t, 2, "mark-restored")
+}
+
+func TestMarkRestoredChecksAndStoresTheMembers(t *testing.T) {
+	dir, _ := clusterOfOne(t)
+	mark := "mark-restored " + dir + " --members="
+	for _, wrong := range []string{"", "n1,", "n1,host:10379", "n1~abc", strings.Repeat("n2,", maxMembers) + "n1"} {
+		run(t, 2, mark+wrong, "--members takes")
+	}
+	run(t, 1, mark+"n2", "node n1, which --members lacks")
+	run(t, 0, mark+"n1,n2", "as restored")
+	identity, err := datadir.OpenIdentity(vfs.OS(), dir, "")
+	must(t, err)
+	if got := restored.Members(identity.Get().SetBack); !slices.Equal(got, []string{"n1", "n2"}) {
+		t.Errorf("the node would wait for %q", got)
+	}
 }
