@@ -28,7 +28,7 @@ func rentServer(t *testing.T) rentedServer {
 		ip link add apps type bridge; ip link add eth0 type veth peer name eth1
 		for link in lo apps eth0 eth1; do ip link set $link up; done
 		ip addr add 172.17.0.1/16 dev apps; ip addr add 203.0.113.1/24 dev eth0
-		echo ready; exec sleep 600`, fileWith(t, "127.0.1.1 db1\n203.0.113.2 db2\n")))
+		echo ready; exec sleep 600`, fileWith(t, "127.0.1.1 db1\n203.0.113.1 db1\n203.0.113.2 db2\n")))
 	holder.stdout.wait(t)
 	return rentedServer{t, fmt.Sprint(holder.child.PID())}
 }
@@ -89,4 +89,12 @@ func TestNodeWithDebiansHostsFileNamesTheSetting(t *testing.T) {
 	}
 	server.says(cause, "cluster", "init", "--wait=300ms")
 	server.says(cause, "doctor", "--output=json")
+}
+
+func TestInitTakesDebiansLoopbackForNoMissingNode(t *testing.T) {
+	t.Parallel()
+	server := rentServer(t)
+	server.serve(serveLine(t.TempDir(), "--peer-addr=:9379", "--gossip-addr=:10379", "--resp-addr=127.0.0.1", "--join=db1"))
+	server.serve(serveLine(t.TempDir(), "--peer-addr=:0", "--gossip-addr=:0", "--join=db1"))
+	server.says("founded cluster", "cluster", "init")
 }
