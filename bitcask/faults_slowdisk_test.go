@@ -46,6 +46,30 @@ func TestThrottledDiskPutsOffTheNextSegment(t *testing.T) {
 	})
 }
 
+// A leader appends while its last entry is being synced.
+func TestFirstSlowSyncPutsOffTheNextSegment(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		var slow atomic.Bool
+		s := mustOpen(t, replicatedOptions(simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
+			if op.Kind == simdisk.OpSync && slow.Swap(false) {
+				time.Sleep(time.Second)
+			}
+			return nil
+		})))
+		value := strings.Repeat("v", int(s.opts.SegmentBytes/2))
+		must(t, s.AppendUnsynced([]Entry{dataEntry(1, 1, 1, "key", value)}))
+		slow.Store(true)
+		synced := make(chan error)
+		go func() { synced <- s.Sync() }()
+		time.Sleep(2 * slowSync)
+		must(t, s.AppendUnsynced([]Entry{dataEntry(2, 1, 1, "key", value)}))
+		must(t, <-synced)
+		if n := s.Stats().Segments; n != 1 {
+			t.Errorf("the store has %d segments", n)
+		}
+	})
+}
+
 // A node needs Stats to answer the others, who would otherwise take it for dead.
 func TestStatsDoNotWaitForTheManifest(t *testing.T) {
 	var store atomic.Pointer[Store]

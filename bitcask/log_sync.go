@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
@@ -17,6 +18,8 @@ type syncer struct {
 	// the kernel would report the failure to only one of them.
 	mu    sync.Mutex
 	times syncStats
+	// began is the start of the sync that is running, or nil.
+	began atomic.Pointer[time.Time]
 }
 
 // syncSegment makes a segment durable up to the offset end, or further if more was written.
@@ -36,12 +39,23 @@ func (y *syncer) syncSegment(seg *segment, end int64) error {
 	seg.inherited.Store(0)
 	size := seg.Size.Load()
 	began := time.Now()
+	y.began.Store(&began)
+	defer y.began.Store(nil)
 	if err := seg.File.Sync(); err != nil {
 		return y.health.failWrite(&disk.SyncError{Err: fmt.Errorf("sync segment %d: %w", seg.ID, err)})
 	}
 	y.times.observe(time.Since(began))
 	seg.synced.Store(size)
 	return nil
+}
+
+// syncTime returns how long the last sync took, or the age of the running one if that is more.
+func (y *syncer) syncTime() time.Duration {
+	var running time.Duration
+	if began := y.began.Load(); began != nil {
+		running = time.Since(*began)
+	}
+	return max(running, time.Duration(y.times.last.Load()))
 }
 
 // rewrite overwrites a part of a segment with the same bytes. If a sync failed before the restart,
