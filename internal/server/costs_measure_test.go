@@ -106,6 +106,8 @@ func (c *costCluster) size(crowd bool) (clients, each int) {
 	switch {
 	case crowd && c.row.heavy:
 		return 8, 3
+	case crowd && c.row.uneven:
+		return 16, 24
 	case crowd:
 		return 16, 4
 	}

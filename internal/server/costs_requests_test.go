@@ -15,6 +15,7 @@ type costRow struct {
 	before string // is sent before each request; all of its costs count but its time
 	steps  []string
 	heavy  bool // it is measured with fewer requests
+	uneven bool // its time varies by a whole round trip, so it is measured with more requests
 	sdk    bool // its steps need the SDK
 	change func(cfg *Config)
 }
@@ -48,7 +49,7 @@ var costRows = []costRow{
 	{name: "KEYS beside an expired key", before: "SET k:# v PX 1", steps: steps("KEYS k*")},
 	{name: "DELPREFIX of 3 keys", before: "MSET <3|d:#:@ v >", steps: steps("DELPREFIX d:#:")},
 	{name: "INCR with ONCE", data: steps("SET n:# 1"), steps: steps("ONCE 0123456789ab% ^ INCR n:#")},
-	{name: "SET at feature level 0", steps: steps("SET k:# {200}"), change: func(cfg *Config) { cfg.MaxLevel = 0 }},
+	{name: "SET at feature level 0", uneven: true, steps: steps("SET k:# {200}"), change: func(cfg *Config) { cfg.MaxLevel = 0 }},
 	{name: "PUBLISH", steps: steps("PUBLISH news {200}")},
 	{name: "SUBSCRIBE", steps: steps("SUBSCRIBE result:^")},
 
