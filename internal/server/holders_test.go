@@ -503,6 +503,40 @@ func TestRenewalAtALeaderWhoseDiskBecomesSlowGoesToTheNextLeader(t *testing.T) {
 	}
 }
 
+// The renewal arrives before any node knows of the slow disks, and waits for two syncs.
+func TestConsulSessionIsRenewedAtAFollowerWhenAllDisksBecomeSlow(t *testing.T) {
+	t.Parallel()
+	withHolding(t, func(h *holding) {
+		var slow atomic.Bool
+		h.kill(h.machines...)
+		for _, m := range h.machines {
+			m.hook = func(op simdisk.Op) *simdisk.Fault {
+				if op.Kind == simdisk.OpSync && strings.HasSuffix(op.Name, ".seg") && slow.Load() {
+					time.Sleep(3900 * time.Millisecond)
+				}
+				return nil
+			}
+		}
+		h.start(h.machines...)
+		h.awaitWhole()
+		h.moveApart(40 * time.Millisecond)
+		roles := h.roles()
+		var session struct{ ID string }
+		_, created := h.http(roles[1], http.MethodPut, "/v1/session/create", `{"TTL": "16s"}`, "")
+		h.must(json.Unmarshal([]byte(created), &session))
+		time.Sleep(8 * time.Second)
+		slow.Store(true)
+		defer slow.Store(false)
+		written := make(chan string)
+		go func() { written <- roles[0].do("SET other v") }()
+		time.Sleep(10 * time.Millisecond)
+		if code, text := h.http(roles[1], http.MethodPut, "/v1/session/renew/"+session.ID, "", ""); code != http.StatusOK {
+			h.t.Errorf("the renewal got %d %s", code, text)
+		}
+		<-written
+	})
+}
+
 func TestUserWhoLosesTheRightToItsKeysLosesItsLeases(t *testing.T) {
 	t.Parallel()
 	withHolding(t, func(h *holding) {

@@ -13,9 +13,10 @@ import (
 const (
 	// successorInterval is the time between two checks whether another node leads.
 	successorInterval = 50 * time.Millisecond
-	// renewalTime is how much longer than other tries that of a renewal with a short budget may
-	// last.
-	renewalTime = 7 * time.Second
+	// renewalTime is added to the try of a renewal with a short budget. It must cover two syncs, each
+	// as long as the longest such budget (7 s), although the leader gets only nine tenths of a
+	// forwarded try.
+	renewalTime = 15 * time.Second
 	// slackInterval is the time between two looks at the slack, once such a renewal is late.
 	slackInterval = 50 * time.Millisecond
 )
