@@ -83,6 +83,32 @@ func TestLockIsRenewedBesideALongCommandThatHasSeenOnlyItsValue(t *testing.T) {
 	}
 }
 
+func TestHashesAndSeveralLocksAreRenewedBesideALongCommand(t *testing.T) {
+	for write, passes := range map[string]bool{
+		"PEXPIRE hash 9000": true,
+		"PEXPIRE a 9000; PEXPIRE b 9000; PEXPIRE hash 9000": true,
+		"SET a me; SET b me; EXPIRE a 9; EXPIRE b 9":        true,
+		"HSET hash me 1; PEXPIRE hash 9000":                 true,
+		"PEXPIRE a 9000; PEXPIRE hash 100":                  false,
+		"PEXPIRE a 9000; SET b you PX 9000":                 false,
+		"PERSIST hash":                                      false,
+		"HSET hash you 1; PEXPIRE hash 9000":                false,
+		"DEL a; SET a you PX 5000; PEXPIRE a 9000":          false,
+		"SET new me PX 5000; PEXPIRE new 9000":              false,
+		"PEXPIRE lasting 5000; PEXPIRE lasting 9000":        false,
+	} {
+		vtime.Test(t, func(t *testing.T) {
+			p, _ := newLeveled(t)
+			must(t, offer(p, "SET a me PX 5000; SET b me PX 5000; HSET hash me 1; PEXPIRE hash 5000; SET lasting v"))
+			l := beginPaused(p, lines("KEYS *; GET a"), nil)
+			if err := offer(p, write); (err == nil) != passes {
+				t.Errorf("%s: %v", write, err)
+			}
+			must(t, l.end())
+		})
+	}
+}
+
 func TestRenewalGoesFirstAndIsNeverSlow(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		p, _ := testProposer(t, func(o *Options) { o.QueueBytes = 1000 })

@@ -81,6 +81,7 @@ func TestFullDisksCostNoLockOfALibrary(t *testing.T) {
 				{"b", `EVAL "for _, k in ipairs(KEYS) do redis.call('set', k, 'me', 'EX', 600) end" 2 a b`},                               // Redlock
 				{"a", fmt.Sprintf(`EVAL "redis.call('set', KEYS[1], 'me', 'EX', 600) redis.call('srem', KEYS[2], %d)" 2 a stalled`, i+1)}, // BullMQ
 				{"hash", `EVAL "if redis.call('hexists', KEYS[1], 'me') == 1 then ` + prolong + ` end" 1 hash`},                           // Redisson
+				{"hash", "MULTI; EXPIRE a 600; EXPIRE hash 600; EXEC"},
 				{"a", "SELECT 1; EXPIRE a 600"},
 			} {
 				time.Sleep(time.Second)
@@ -90,7 +91,7 @@ func TestFullDisksCostNoLockOfALibrary(t *testing.T) {
 			for _, write := range []string{
 				"SET a you EX 600", "SET a me", "PERSIST a", "PERSIST hash", "SET new me EX 600", "EXPIRE lasting 600", "EXPIRE large 600",
 				"MULTI; EXPIRE a 600; APPEND a x; EXEC", "MULTI; EXPIRE a 600; SET new v; EXEC", "MULTI; HSET hash you 1; EXPIRE hash 600; EXEC",
-				"SCRIPT LOAD --" + strings.Repeat("x", 5000),
+				"SET hash me EX 600", "SCRIPT LOAD --" + strings.Repeat("x", 5000),
 			} {
 				c.wantFull(write)
 			}
