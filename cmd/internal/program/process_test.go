@@ -2,6 +2,7 @@ package program
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -24,6 +25,10 @@ import (
 var program string
 
 func TestMain(m *testing.M) {
+	// "lock" starts its own executable as the guard, which must not run the tests again.
+	if len(os.Args) > 1 && os.Args[1] == "lock-guard" {
+		os.Exit(run(context.Background(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
+	}
 	os.Exit(func() int {
 		if dir := os.Getenv("RAFTCASK_BUILT"); dir != "" {
 			program = filepath.Join(dir, "raftcask")
