@@ -74,6 +74,9 @@ func flagError(cmd *cobra.Command, err error) error {
 		return err
 	}
 	advice, forData := seeHelp(cmd), mayBeData(cmd, err)
+	if forData {
+		advice = dashAdvice + ", or " + advice
+	}
 	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		err = fmt.Errorf("invalid argument %s for \"--%s\" flag: %w", input.Quote(invalid.GetValue()), invalid.GetFlag().Name, invalid.Unwrap())
 	}
@@ -86,10 +89,10 @@ func flagError(cmd *cobra.Command, err error) error {
 		}
 		if near := nearestFlag(cmd.Flags(), unknown.GetSpecifiedName()); near != "" {
 			advice = "did you mean --" + near + "?"
+			if forData {
+				advice += " If it is data, put -- before it"
+			}
 		}
-	}
-	if forData {
-		advice = dashAdvice + ", or " + advice
 	}
 	return Usagef("%s: %v: %s", shortPath(cmd), err, advice)
 }

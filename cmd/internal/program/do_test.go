@@ -25,7 +25,7 @@ func TestOneProgramSendsAndShowsEverything(t *testing.T) {
 		{"", "do --db=2 LRANGE mail 0 -1", "0 a\nb\n"},
 		{"", "do --db 2 --output json LRANGE mail 0 -1", "0 [\"a\",\"b\"]\n"},
 		{"", "do -- SET dashes --db", "0 OK\n"},
-		{"", "do DEL n --adr elsewhere", "2 raftcask: do: unknown flag: --adr: did you mean --addr?\n"},
+		{"", "do DEL n --adr elsewhere", "2 raftcask: do: unknown flag: --adr: did you mean --addr? If it is data, put -- before it\n"},
 		{"", "do LPUSH n x", "1 raftcask: WRONGTYPE Operation against a key holding the wrong kind of value\n"},
 		{"\ufeffSELECT 2\r\n\r\n# it's a comment\nHSET h f \"a\\tb\"\nZADD z 1.5 m -inf low\nSADD s m\nXADD x 1-1 f v\nSET empty ''\n", "do", "0 OK\n1\n2\n1\n1-1\nOK\n"},
 		{"INCR dashes\nDEL n\n", "do", "1 raftcask: line 1: ERR value is not an integer or out of range; no later line was sent\n"},
