@@ -29,14 +29,18 @@ func (p *Proposer) outcomeOf(f *proposal) error {
 	}
 	look := time.NewTicker(doubtLook)
 	defer look.Stop()
-	for slices.ContainsFunc(f.entry.spans, span.waits) { // the method expire ends the requests in time
+	// The loop is bounded, because the method expire ends each request in time.
+	for slices.ContainsFunc(f.entry.spans, span.waits) {
 		last, _ := p.store.Applied()
-		switch applied, known := p.opts.Fate(f.future.Index(), f.entry.term, f.data); {
+		passed := last >= f.future.Index()
+		applied, known := p.opts.Fate(f.future.Index(), f.entry.term, f.data)
+		switch {
 		case known && applied:
 			return nil
 		case known:
 			return fmt.Errorf("%w: leadership was lost, and the next leader has dropped the write", ErrNotLeader)
-		case last >= f.future.Index() && time.Now().After(f.entry.deadline): // a snapshot hides it for good
+		case passed && time.Now().After(f.entry.deadline):
+			// A snapshot has replaced that part of the log, so the log will never tell.
 			return entryOutcome(err, nil)
 		}
 		select {
@@ -62,23 +66,4 @@ func (s span) waits() bool {
 	s.req.mu.Lock()
 	defer s.req.mu.Unlock()
 	return !s.req.closed
-}
-
-// stillness notices that the whole process was stopped for a while. The requests in flight are
-// overdue then, but their outcome is only a few messages away, and their clients have waited long
-// already.
-type stillness struct{ last, graceUntil time.Time }
-
-// stillTime is the shortest stop that counts, so that a busy machine does not look stopped.
-const stillTime = 500 * time.Millisecond
-
-// grace reports whether overdue requests get more time. It must be called far more often than once
-// in each period. A grace does not follow another one.
-func (s *stillness) grace(period time.Duration) bool {
-	now := time.Now()
-	if !s.last.IsZero() && now.Sub(s.last) > period && s.last.After(s.graceUntil) {
-		s.graceUntil = now.Add(period)
-	}
-	s.last = now
-	return now.Before(s.graceUntil)
 }

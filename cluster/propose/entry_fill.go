@@ -29,13 +29,19 @@ const (
 
 // filler says how long the next entry waits for more requests.
 type filler struct {
-	missing atomic.Int64 // the next entry waits while this is positive; each request subtracts 1
-	timer   *time.Timer  // ends the wait
+	// missing is how many more requests the next entry waits for. It may be negative.
+	missing atomic.Int64
+	// timer ends the wait if they do not come.
+	timer *time.Timer
 
-	// Only the goroutine of Proposer.complete uses these.
-	wanted  int // the requests for which the entry in flight has waited; 0 if it has not waited
-	backoff int // entries that do not wait after the next failure
-	skip    int // entries that are still to go without a wait
+	// Only the goroutine of Proposer.complete uses the remaining fields.
+
+	// wanted is how many requests the entry in flight was meant to have, or 0 if it has not waited.
+	wanted int
+	// backoff is how many entries will go without a wait after the next wait in vain.
+	backoff int
+	// skip is how many entries are still to go without a wait.
+	skip int
 }
 
 // start prepares the timer, which calls wake when a wait is over.
@@ -64,24 +70,29 @@ func (f *filler) end() {
 func (f *filler) begin(e *entry, late int, flight time.Duration) {
 	answered := len(e.spans)
 	if f.wanted > 0 {
-		f.adjustBackoff(4*answered >= 3*f.wanted && 4*late <= answered)
+		mostCame := 4*answered >= 3*f.wanted
+		fewWereLate := 4*late <= answered
+		f.adjustBackoff(mostCame && fewWereLate)
 	}
 	f.wanted = 0
+	severalClients := answered+late > 1
+	small := e.ops <= maxFillOps && e.bytes() <= maxFillBytes
 	switch {
 	case f.skip > 0:
 		f.skip--
-	case answered+late > 1 && e.ops <= maxFillOps && e.bytes() <= maxFillBytes:
+	case severalClients && small:
 		f.wanted = answered + late
 		f.missing.Store(int64(answered))
 		f.timer.Reset(min(flight, maxFillTime))
 	}
 }
 
-// adjustBackoff adjusts the back-off after a wait.
+// adjustBackoff makes waits more frequent after one that has paid off, and rarer otherwise.
 func (f *filler) adjustBackoff(paid bool) {
 	if paid {
 		f.backoff /= 2
 		return
 	}
-	f.skip, f.backoff = f.backoff, min(4*f.backoff+1, maxFillBackoff)
+	f.skip = f.backoff
+	f.backoff = min(4*f.backoff+1, maxFillBackoff)
 }

@@ -23,15 +23,19 @@ func (p *Proposer) gap() time.Duration {
 
 // departures says when the next entry may follow those in flight. Proposer.mu guards it.
 type departures struct {
-	next  time.Time   // zero if entries do not overlap
-	timer *time.Timer // wakes the proposer then; nil before the first use
+	// next is when the gap after the last entry ends. It is zero if there is no gap.
+	next time.Time
+	// timer wakes the proposer at that time. It is nil before its first use.
+	timer *time.Timer
 }
 
 // departLocked notes that an entry leaves.
 func (p *Proposer) departLocked(e *entry, bytes int) {
-	d, gap := &p.departures, p.gap()
-	e.sentBytes, d.next = bytes, time.Time{}
+	e.sentBytes = bytes
+	d := &p.departures
+	gap := p.gap()
 	if gap == 0 {
+		d.next = time.Time{}
 		return
 	}
 	d.next = time.Now().Add(gap)

@@ -6,35 +6,49 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
+// The log stores one entry after another. While 7 MB go to three disks, which may take 0.2 s, no
+// small write is answered. If large writes followed each other, every small write would wait for
+// one. A write is large if it exceeds Options.EntryBytes.
+//
+// So a pause follows each large write, in which only small writes go. It keeps three rules:
+//
+//   - It lasts only while it helps someone. It ends when small writes stop coming, or when
+//     enough of them have passed.
+//   - A slightly larger value is only slightly slower. The pause grows smoothly with the size.
+//   - The pause shrinks if the waiting large writes would time out, down to the time of one write.
+
 const (
-	// smallPerLarge: for each small write that the last large write held up, this many small writes
-	// go before the next large one. With 100, one small write in a hundred would wait for a large
-	// one, and that alone would set the p99 of small writes.
+	// smallPerLarge is how many small writes end the pause, for each one that the last large write
+	// held up. With 100, one small write in a hundred would wait for a large one, and that alone
+	// would set the p99 of small writes.
 	smallPerLarge = 300
 	// longestPause is the longest time between large writes, as a multiple of the time that the
 	// last one took. It follows a write that is longestPauseEntries times as large as a full entry.
 	longestPause        = 20
 	longestPauseEntries = 13
-	// smallGap: the pause also ends when no small write has come for this long, or for half of the
-	// time that the last large write took, if that is longer. Clients that write one value after
-	// another send the next one within smallGap, even on a busy machine.
+	// The pause also ends when no small write has come for smallGap, or for half of the time that
+	// the last large write took, if that is longer. Clients that write one value after another send
+	// the next one within smallGap, even on a busy machine.
 	smallGap = 40 * time.Millisecond
 )
 
-// pace says when the next large write may go. The log stores one entry after another: while 7 MB go
-// to three disks, which may take 0.2 s, no small write is answered. With pauses between large
-// writes, few small writes have to wait for one. Only the proposer's goroutine uses it.
+// pace says when the next large write may go. Only the proposer's goroutine uses it.
 type pace struct {
-	timeout    time.Duration // Options.Timeout
-	entryBytes int           // Options.EntryBytes
-	wake       wait.Signal   // Proposer.wake
+	// These are copies of Options.Timeout, Options.EntryBytes and Proposer.wake.
+	timeout    time.Duration
+	entryBytes int
+	wake       wait.Signal
 
-	took    time.Duration // how long the last large write took until it was applied
-	ended   time.Time     // when it was applied
-	longest time.Duration // the longest pause after it
-	smallAt time.Time     // when a small write was last evaluated or applied
-	waited  int           // small writes that the last large one held up
-	since   int           // small writes evaluated after those that were held up
+	// took is how long the last large write took, and ended is when it was applied.
+	took  time.Duration
+	ended time.Time
+	// longest limits the pause after that write.
+	longest time.Duration
+	// smallAt is when a small write was last evaluated or applied.
+	smallAt time.Time
+	// waited counts the small writes that the last large one held up, and since those after them.
+	waited int
+	since  int
 }
 
 // applied is called after an entry was applied.
@@ -44,9 +58,12 @@ func (p *pace) applied(e *entry) {
 		p.smallAt = now // its clients may soon write again
 		return
 	}
-	p.ended, p.took = now, min(now.Sub(e.largeSince), p.timeout) // if it took longer than p.timeout, the disk or the machine stood still
+	p.ended = now
+	// If the write took longer than the time-out, the disk or the machine stood still.
+	p.took = min(now.Sub(e.largeSince), p.timeout)
 	p.longest = time.Duration(p.pauseFactor(e.sentBytes) * float64(p.took))
-	p.waited, p.since = 0, 0
+	p.waited = 0
+	p.since = 0
 	time.AfterFunc(p.longest, p.wake.Notify) // a short pause must not last until the next small write
 }
 
@@ -75,7 +92,9 @@ func (p *pace) due(w *waiting) bool {
 		return false
 	}
 	now := time.Now()
-	if now.Sub(p.smallAt) > max(smallGap, p.took/2) || p.waited > 0 && p.since >= smallPerLarge*p.waited {
+	smallStopped := now.Sub(p.smallAt) > max(smallGap, p.took/2)
+	enoughPassed := p.waited > 0 && p.since >= smallPerLarge*p.waited
+	if smallStopped || enoughPassed {
 		return true
 	}
 	// All waiting large writes should end within four fifths of their time-out. If the log is too

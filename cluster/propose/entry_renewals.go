@@ -37,7 +37,8 @@ func (p *Proposer) renewalsPassLocked(b *builder) bool {
 		return false
 	}
 	crowded := len(p.inFlight) > 1
-	return crowded && len(p.inFlight) < maxWithPasses && !time.Now().Before(b.nextPass)
+	hasPlace := len(p.inFlight) < maxWithPasses
+	return crowded && hasPlace && !time.Now().Before(b.nextPass)
 }
 
 // beginPassLocked makes the new entry a pass, and sets the time of the next one.
@@ -69,6 +70,7 @@ func arrangeForPass(w *waiting) {
 	}
 }
 
+// joinsPass reports whether a pass beside bulk writers takes the request.
 func joinsPass(e *entry, r *request) bool {
 	return r.renews || int64(e.bytes())+r.bytes <= passBytes
 }

@@ -16,7 +16,8 @@ const (
 // progress tells other goroutines whether evaluation advances. Only run writes to it.
 type progress struct {
 	evaluating atomic.Bool
-	steps      atomic.Uint64 // entries begun, operations finished, and values read from the disk
+	// steps counts the entries begun, the operations finished, and the values read from the disk.
+	steps atomic.Uint64
 }
 
 // Progress returns a number that grows as evaluation advances, and whether the proposer is
@@ -28,7 +29,8 @@ func (p *Proposer) Progress() (steps uint64, evaluating bool) {
 	if l := p.long.running.Load(); l != nil && l.stuck() {
 		return 0, true
 	}
-	evaluating = p.progress.evaluating.Load() // first, because build counts a step before it sets this
+	// Load evaluating first, because build counts a step before it sets the flag.
+	evaluating = p.progress.evaluating.Load()
 	return p.progress.steps.Load(), evaluating
 }
 
@@ -42,7 +44,9 @@ func (p *progress) advance() {
 // finishOp counts an operation that was evaluated, and closes the entry when its time is over.
 func (tx *Tx) finishOp() {
 	tx.progress.advance()
-	if tx.entry.ops++; tx.entry.ops%opsPerLook == 0 && !tx.closeAt.IsZero() && time.Now().After(tx.closeAt) {
+	tx.entry.ops++
+	looksAtClock := tx.entry.ops%opsPerLook == 0 && !tx.closeAt.IsZero()
+	if looksAtClock && time.Now().After(tx.closeAt) {
 		tx.entry.closed = true
 	}
 }

@@ -8,25 +8,35 @@ import (
 	"time"
 )
 
-// requestQueue holds the requests that wait for the proposer, up to a number of bytes. The
-// writes of clients enter a full queue too: they would keep their memory wherever they waited, and
-// only here is the order fair. The queue also knows every request that is not complete, so that
-// each ends in time.
+// requestQueue passes requests from their callers to the proposer. It keeps two invariants:
+//
+//   - A request counts in bytes from add until left, also while the proposer has it in its own list.
+//   - A request is in open until it is complete. So a deadline, a lost leadership or a shutdown can
+//     end it wherever it is.
+//
+// The limit does not refuse the writes of clients (Proposal.Patience). They would keep their memory
+// wherever they waited, and only here is the order fair.
 type requestQueue struct {
-	limit int64        // large requests may use only half of it
-	bytes atomic.Int64 // total size of the requests that are not completely evaluated
+	// limit is the size in bytes at which the queue is full. Large requests may use only half of it.
+	limit int64
+	// bytes is the total size of the requests that are not completely evaluated.
+	bytes atomic.Int64
+	// renewals is how many of those requests only renew leases or locks.
+	renewals atomic.Int64
+	// evaluating is the request whose operations run now, or nil.
+	evaluating atomic.Pointer[request]
 
-	renewals   atomic.Int64            // how many of these requests renew
-	evaluating atomic.Pointer[request] // the request whose operations run now, or nil
-
-	mu      sync.Mutex
-	closed  bool
+	// mu guards all fields below it.
+	mu     sync.Mutex
+	closed bool
+	// waiting has the requests that the proposer has not taken yet.
 	waiting waiting
-	open    map[*request]struct{} // all requests that are not complete
+	// open has all requests that are not complete.
+	open map[*request]struct{}
 }
 
-// smallRequests of equal size would fill the queue. One that is so small enters even a full queue:
-// each client has only one at a time.
+// A request of at most limit/smallRequests bytes enters even a full queue. That costs little memory,
+// because each client has only one request at a time.
 const smallRequests = 1 << 16
 
 // add queues a request.
@@ -41,7 +51,9 @@ func (q *requestQueue) add(r *request) error {
 		limit /= 2
 	}
 	exempt := r.renews || r.awaited || r.bytes <= q.limit/smallRequests
-	if waiting := q.bytes.Load(); waiting > 0 && waiting+r.bytes > limit && !exempt {
+	waiting := q.bytes.Load()
+	overflows := waiting > 0 && waiting+r.bytes > limit
+	if overflows && !exempt {
 		return fmt.Errorf("%w: %d KiB of writes are waiting already", ErrOverloaded, waiting>>10)
 	}
 	q.bytes.Add(r.bytes)
@@ -120,17 +132,32 @@ func (q *requestQueue) refuseAll(reason error) {
 		rs[i], rs[len(rs)-1] = rs[len(rs)-1], rs[i]
 	}
 	for _, r := range rs {
-		if r.refuse(reason) {
-			q.finish(r)
-		}
+		q.refuse(r, reason)
 	}
 }
 
-// endOverdue refuses what is not evaluated of the requests whose deadline has passed. It ends those
-// whose callers wait no longer for operations in flight. It leaves the request that is being
-// evaluated to a later call, so that a stuck operation holds up no other. exempt may be nil.
+// refuse is request.refuse, and wakes the caller if that completes the request.
+func (q *requestQueue) refuse(r *request, reason error) {
+	complete := r.refuse(reason)
+	if complete {
+		q.finish(r)
+	}
+}
+
+// abandon is request.abandon, and wakes the caller unless the request was complete already.
+func (q *requestQueue) abandon(r *request, reason error, unknown string) {
+	abandoned := r.abandon(reason, unknown)
+	if abandoned {
+		q.finish(r)
+	}
+}
+
+// endOverdue ends requests in two steps. After a request's deadline, it refuses the operations that
+// are not evaluated. After awaitUntil too, it gives those in flight an unknown outcome. It skips
+// exempt, which may be nil. It also skips the request that is being evaluated, whose lock a stuck
+// operation would hold.
 //
-// It returns the time until the next caller waits no longer, but ahead at most.
+// It returns the time until the next request needs the second step, or ahead if that is shorter.
 func (q *requestQueue) endOverdue(now time.Time, ahead time.Duration, reason error, exempt *request) (next time.Duration) {
 	next = ahead
 	for _, r := range q.outstanding(now.Add(ahead)) {
@@ -140,11 +167,9 @@ func (q *requestQueue) endOverdue(now time.Time, ahead time.Duration, reason err
 			next = min(next, max(r.deadline.Sub(now), r.awaitUntil.Sub(now)))
 		case now.Before(r.awaitUntil):
 			next = min(next, r.awaitUntil.Sub(now))
-			if r.refuse(reason) {
-				q.finish(r)
-			}
-		case r.abandon(reason, "its time was over"):
-			q.finish(r)
+			q.refuse(r, reason)
+		default:
+			q.abandon(r, reason, "its time was over")
 		}
 	}
 	return next
@@ -153,9 +178,7 @@ func (q *requestQueue) endOverdue(now time.Time, ahead time.Duration, reason err
 // abandonAll ends all requests. Nothing may be evaluated any more.
 func (q *requestQueue) abandonAll(reason error, unknown string) {
 	for _, r := range q.outstanding(time.Time{}) {
-		if r.abandon(reason, unknown) {
-			q.finish(r)
-		}
+		q.abandon(r, reason, unknown)
 	}
 }
 
@@ -178,7 +201,7 @@ type waiting struct {
 	requests   int
 	bytes      int64
 
-	// The part of the large requests.
+	// These sums count only the large requests.
 	largeRequests, largeOps int
 	largeBytes              int64
 }
@@ -186,7 +209,7 @@ type waiting struct {
 // hasSmall reports whether a request waits that is not large.
 func (w *waiting) hasSmall() bool { return w.requests > w.largeRequests }
 
-// count adds a request to the sums n times.
+// count adds a request to the sums if n is 1, and subtracts it if n is -1.
 func (w *waiting) count(r *request, n int) {
 	w.requests += n
 	w.bytes += int64(n) * r.bytes
@@ -222,7 +245,8 @@ func (w *waiting) push(r *request) {
 func (w *waiting) drop() {
 	r := w.head
 	w.count(r, -1)
-	w.head, r.queued = r.queued, nil
+	w.head = r.queued
+	r.queued = nil
 	if w.head == nil {
 		w.tail = nil
 	}

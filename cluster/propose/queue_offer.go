@@ -41,7 +41,11 @@ func (p *Proposer) Propose(ctx context.Context, n int, size int64, eval func(tx 
 	errs := p.Offer(ctx, Proposal{N: n, Bytes: size, Eval: eval})
 	failed := false
 	for i := range errs {
-		for errors.Is(errs[i], ErrHeld) && p.AwaitLong(ctx, HeldBy(errs[i])) {
+		for errors.Is(errs[i], ErrHeld) {
+			released := p.AwaitLong(ctx, HeldBy(errs[i]))
+			if !released {
+				break
+			}
 			again := p.Offer(ctx, Proposal{N: 1, Bytes: size / int64(n), Eval: func(tx *Tx, _ int) { eval(tx, i) }})
 			errs[i] = errors.Join(again...)
 		}
@@ -56,25 +60,17 @@ func (p *Proposer) Propose(ctx context.Context, n int, size int64, eval func(tx 
 // Offer is Propose for a caller that deals with long commands itself: an operation that one of them
 // holds up ends with ErrHeld.
 func (p *Proposer) Offer(ctx context.Context, o Proposal) []error {
-	now := time.Now()
-	deadline := p.queueDeadline(now, o.Bytes)
-	if callers, ok := ctx.Deadline(); ok && callers.Before(deadline) {
-		deadline = callers
-	}
-	if !o.Deadline.IsZero() && o.Deadline.Before(deadline) {
-		deadline = o.Deadline
-	}
-	r := newRequest(o.N, o.Bytes+int64(o.N)*effectOverhead, deadline, o.Eval)
-	r.awaitUntil, r.awaited, r.renews = now.Add(o.Patience), o.Patience > 0, o.Renews
-	r.large = r.hint > p.opts.EntryBytes && !r.renews
-	r.arrived = wait.Arrival(ctx, now)
+	r := p.requestFor(ctx, o)
 	if err := p.queue.add(r); err != nil {
 		if errors.Is(err, ErrOverloaded) {
 			p.opts.Counters.Overloaded.Add(1)
 		}
 		return SameError(o.N, err)
 	}
-	if p.fill.arrive() && p.idle.Load() || o.Renews && p.slack() > 0 { // see renewalsPassLocked
+	gathered := p.fill.arrive()
+	beginsEntry := gathered && p.idle.Load()
+	// On slow disks a renewal may get an entry although there is no room (entry_renewals.go).
+	if beginsEntry || (o.Renews && p.slack() > 0) {
 		p.wake.Notify()
 	}
 	wait.NoteQueued(ctx)
@@ -82,7 +78,8 @@ func (p *Proposer) Offer(ctx context.Context, o Proposal) []error {
 	case <-r.done:
 	case <-ctx.Done():
 		cause := CauseText(ctx.Err())
-		if r.abandon(gaveUp(ctx, "while the operation was queued"), cause) {
+		abandoned := r.abandon(gaveUp(ctx, "while the operation was queued"), cause)
+		if abandoned {
 			p.queue.forget(r)
 			p.noteAbandoned(r)
 			return r.errs
@@ -93,6 +90,26 @@ func (p *Proposer) Offer(ctx context.Context, o Proposal) []error {
 		p.opts.Counters.Overloaded.Add(1)
 	}
 	return r.errs
+}
+
+// requestFor returns the request for a proposal that arrives now. Its deadline is the earliest of
+// the queue's, the context's and the proposal's.
+func (p *Proposer) requestFor(ctx context.Context, o Proposal) *request {
+	now := time.Now()
+	deadline := p.queueDeadline(now, o.Bytes)
+	if callers, ok := ctx.Deadline(); ok && callers.Before(deadline) {
+		deadline = callers
+	}
+	if !o.Deadline.IsZero() && o.Deadline.Before(deadline) {
+		deadline = o.Deadline
+	}
+	r := newRequest(o.N, o.Bytes+int64(o.N)*effectOverhead, deadline, o.Eval)
+	r.awaitUntil = now.Add(o.Patience)
+	r.awaited = o.Patience > 0
+	r.renews = o.Renews
+	r.large = r.hint > p.opts.EntryBytes && !r.renews
+	r.arrived = wait.Arrival(ctx, now)
+	return r
 }
 
 // noteAbandoned is called when the caller of a request gives up. It makes reads wait for the

@@ -8,7 +8,9 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/flow"
 )
 
-// order decides which of the waiting requests go next. One rule serves all sizes:
+// order decides which requests go next when more wait than fit into an entry. In order of arrival, a
+// small write would wait for the whole backlog of the bulk writers. By size alone, a large write
+// might never get its turn. So one rule with two parts serves all sizes:
 //
 //   - The requests share the bytes equally, so small ones go first (weighted fair queuing).
 //   - The oldest request goes next as soon as later ones have overtaken it with as many bytes as
@@ -17,14 +19,19 @@ import (
 // With the first part alone, 200 writers of 4 KB would send 80 MB before one write of 400 KB. Only
 // the proposer's goroutine uses an order.
 type order struct {
-	entryBytes int64 // Options.EntryBytes
-	served     int64 // the bytes that a request would have got if it had always waited
-	overtaken  int64 // the bytes that have passed the oldest request
+	// entryBytes is Options.EntryBytes.
+	entryBytes int64
+	// served is the virtual time of fair queuing: the bytes that a request would have got as its
+	// share if it had always waited.
+	served int64
+	// overtaken is how many bytes have gone before the oldest request.
+	overtaken int64
 }
 
-// place gives a request its place among the equal shares. A value that needs an entry of its own
-// stays behind later small writes, even if its share is served. Many get that far together while
-// large writes pause, and a small write would wait for all of them.
+// place sets the virtual time at which a request will have had its share.
+//
+// A value that needs an entry of its own stays behind new small writes even after that time. While
+// large writes pause, many of them reach their time, and a small write would wait for them all.
 func (o *order) place(r *request) {
 	if r.place == 0 {
 		r.place = o.served + r.bytes
@@ -53,8 +60,10 @@ func (o *order) arrange(w *waiting, largeDue bool) {
 	*w = waiting{}
 	plan := *o // what o will be when the requests so far are served
 	for len(byShare) > 0 {
-		next, oldest := byShare[0], byAge[0]
-		if !next.urgent() && plan.overtaken >= plan.cost(oldest) {
+		next := byShare[0]
+		oldest := byAge[0]
+		oldestIsDue := plan.overtaken >= plan.cost(oldest)
+		if oldestIsDue && !next.urgent() {
 			next = oldest
 		}
 		next.overtakes = next != oldest
@@ -75,8 +84,9 @@ func (o *order) serve(w *waiting) {
 	o.count(w.head)
 }
 
-// count adds a request that is served to o.overtaken, or subtracts it. It counts by its cost either
-// way, or one large write would let several older ones go before a small write.
+// count updates o.overtaken for a request that is served. One that overtakes adds its cost, and the
+// oldest subtracts its own. If a large write added all its bytes instead, several older ones could
+// go before the next small write.
 func (o *order) count(r *request) {
 	if r.overtakes {
 		o.overtaken += o.cost(r)

@@ -127,7 +127,8 @@ func (p partialEngine) CountKeys() bitcask.KeyCount {
 	c := bitcask.KeyCount{Visible: p.Len()}
 	for _, key := range keyspace.Settings {
 		if _, stored := p.Lookup(key); stored {
-			c.Visible, c.Hidden = c.Visible-1, c.Hidden+1
+			c.Visible--
+			c.Hidden++
 		}
 	}
 	return c

@@ -78,6 +78,6 @@ var distanceChanges = []change{
 	}},
 	// Large entries pile up on a slow network.
 	{"far-entries-of-any-size", "cluster/propose TestFewLargeEntriesOverlap", `large entries are in flight`, edits{
-		{"cluster/propose/proposer.go", `open := p.flightBytesLocked() < p.window.Bytes()`, `open := true`},
+		{"cluster/propose/entry_await.go", `open := p.flightBytesLocked() < p.window.Bytes()`, `open := true`},
 	}},
 }

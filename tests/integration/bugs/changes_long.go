@@ -52,7 +52,7 @@ var longChanges = []change{
 	}},
 	// KEYS hides an expired key that the long command then keeps.
 	{"kept-key-vanishes-for-a-while", "cluster/propose TestKeyThatALongCommandKeepsNeverVanishes", `KEYS misses a key`, edits{
-		{"cluster/propose/proposer.go", `logged = min(logged, l.now)`, ``},
+		{"cluster/propose/entry_build.go", `logged = min(logged, l.now)`, ``},
 	}},
 	// Frozen keys that have expired keep the sweep from all others.
 	{"frozen-keys-block-the-sweep", "cluster/propose TestKeyThatALongCommandKeepsNeverVanishes", `keep the sweep from another`, edits{

@@ -41,7 +41,7 @@ var overloadChanges = []change{
 		{"cluster/propose/queue_order.go", `int64(r.hint) > o.entryBytes/2`, `false`},
 	}},
 	{"queue-is-not-fair", "cluster/propose TestSmallWriteEntersAFullQueueAndGoesFirst", `the order begins with`, edits{
-		{"cluster/propose/proposer.go", `b.order.arrange(&b.waiting, largeDue)`, ``},
+		{"cluster/propose/entry_build.go", `b.order.arrange(&b.waiting, largeDue)`, ``},
 	}},
 	// Users who connect at the same time throw each other out.
 	{"crowd-is-thrown-out", "transport/resp TestCrowdOfUsersWaitsForItsLogins", `login_test.go`, edits{

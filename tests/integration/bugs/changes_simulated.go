@@ -24,8 +24,8 @@ var checkerChanges = []change{
 	}},
 	// A node that leads again trusts what it knew of the receipts, and runs a write twice.
 	{"ledger-survives", simulation, `only once|answers`, edits{
-		{"cluster/propose/proposer.go", `b.overlay, b.epoch = p.newOverlay(), p.epoch`, `old := b.overlay.ledger
-			b.overlay, b.epoch = p.newOverlay(), p.epoch
+		{"cluster/propose/entry_await.go", `b.overlay = p.newOverlay()`, `old := b.overlay.ledger
+			b.overlay = p.newOverlay()
 			b.overlay.ledger = old`},
 	}},
 	// An outage counts against a lease that was renewed.
