@@ -208,7 +208,7 @@ func TestPowerCutsDuringTheCopyFromAReplicaLoseNothing(t *testing.T) {
 		cuts := make(chan *simdisk.Mem, 1000)
 		voter.hook = func(op simdisk.Op) *simdisk.Fault {
 			if copying.Load() && op.Kind == simdisk.OpSync && !strings.Contains(r.log.String(), "copied the newest data") {
-				cuts <- disk.CrashClone(rand.New(rand.NewPCG(uint64(op.Seq), 0)))
+				return &simdisk.Fault{Linger: func() { cuts <- disk.CrashClone(rand.New(rand.NewPCG(uint64(op.Seq), 0))) }}
 			}
 			return nil
 		}
