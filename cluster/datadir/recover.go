@@ -115,6 +115,7 @@ func (c Computer) Recover(dir string) (*Recovery, error) {
 type offline struct {
 	fs       vfs.FS
 	real     bool // fs is that of this machine, where files have owners
+	onlyRead bool // see host.Host.RestoresToRead
 	dir      string
 	identity *IdentityStore
 	lock     io.Closer
@@ -126,7 +127,7 @@ type offline struct {
 
 func (c Computer) openOffline(dir string, lock func(fs vfs.FS, dir string) (io.Closer, error)) (_ *offline, err error) {
 	fs := c.Host.Disk()
-	o := &offline{fs: fs, real: c.isReal(), dir: dir}
+	o := &offline{fs: fs, real: c.isReal(), onlyRead: c.Host.RestoresToRead, dir: dir}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, o.close())

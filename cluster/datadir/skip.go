@@ -42,7 +42,7 @@ func (o *offline) skipIndexes() error {
 	now := time.Now()
 	last, term := o.store.Applied()
 	first, followsClock := firstIndex(last, o.store.LoggedTime()+correction, now)
-	if followsClock {
+	if followsClock && !o.onlyRead {
 		var batch bitcask.Batch
 		batch.Reset(term, now.UnixMilli()-correction)
 		if err := o.commit(&batch); err != nil {

@@ -125,6 +125,9 @@ func (k *keysFlags) bringBack(cmd *cobra.Command, c *cli.Connection, src origin,
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }() // it is a copy
+	on := cli.ComputerOf(cmd.Context())
+	on.RestoresToRead = true
+	cmd.SetContext(cli.On(cmd.Context(), *on))
 	if _, err := restoreFrom(cmd, src, dir, "", until); err != nil {
 		return fmt.Errorf("nothing was brought back from %s: %w", src.name, err)
 	}

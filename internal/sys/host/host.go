@@ -19,6 +19,9 @@ type Host struct {
 	// NewVolume says that the volume of the data directory was made for this start, so no other one
 	// can be mounted late. The node then takes the place of a silent member with its name at once.
 	NewVolume bool
+	// RestoresToRead says that no node will start from a directory that is restored here. Its data
+	// then keeps the time of the backup, so that this computer's clock expires no key.
+	RestoresToRead bool
 	// OpenVotes opens the file with raft's term and vote. BoltDB cannot use FS: it maps a real file.
 	OpenVotes func(path string) (Votes, error)
 	// Network has all ports of the node.
