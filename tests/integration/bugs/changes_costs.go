@@ -9,7 +9,7 @@ const (
 var costChanges = []change{
 	// With TLS, each read returns one command.
 	{"costs-load-tls-commits-one-by-one", loads + "ASharedConnection", `expected at least`, edits{
-		{"internal/sys/rawtcp/arrived.go", `if socket == nil {`, `if true {`},
+		{"internal/sys/rawtcp/arrived.go", "if socket == nil {\n\t\treturn n, nil", "if true {\n\t\treturn n, nil"},
 	}},
 	// A read stops at the end of a long argument.
 	{"costs-load-long-argument-ends-its-batch", loads + "SlightlyLargerValuesInAPipeline", `expected at least`, edits{
