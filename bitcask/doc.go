@@ -59,8 +59,7 @@
 //
 // The newest segment may end with bytes that are not a frame. If the manifest or a later frame says
 // that these bytes were synced, no crash can have left them: they are damage, and Open returns
-// ErrCorrupt. Otherwise they are a torn write, and Open cuts them off. A disk.Walker makes this
-// decision (internal/disk/torntail.go).
+// ErrCorrupt. Otherwise they are a torn write, and Open cuts them off.
 //
 // # Looking at a store, and copying it
 //

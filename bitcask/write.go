@@ -45,7 +45,7 @@ func (s *Store) checkValue(bytes int) error {
 // (see Batch.Reset) is refused, because this store has no terms.
 //
 // Write appends the batch to the log, syncs, and then commits. Concurrent writers share one write
-// and one sync (write_group.go).
+// and one sync.
 func (s *Store) Write(b *Batch) error {
 	if b.Len() == 0 {
 		return nil
