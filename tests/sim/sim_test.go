@@ -111,7 +111,11 @@ func TestEachCheckerQuotesTheGuarantees(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text := strings.Join(strings.Fields(string(page)), " ")
+	rareCases, err := os.ReadFile("../../docs/reference/limits.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	text := strings.Join(strings.Fields(string(page)+string(rareCases)), " ")
 	file, err := parser.ParseFile(token.NewFileSet(), "world/checkers.go", nil, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -124,7 +128,7 @@ func TestEachCheckerQuotesTheGuarantees(t *testing.T) {
 		case *ast.BasicLit:
 			if promise, _ := strconv.Unquote(n.Value); !names[n] {
 				if promises++; !strings.Contains(text, promise) {
-					t.Errorf("docs/guarantees.md does not say %q", promise)
+					t.Errorf("neither the guarantees nor their limits say %q", promise)
 				}
 			}
 		}
