@@ -43,7 +43,8 @@ type settingsWatch struct {
 	atStart map[string]string // the values of CONFIG GET
 	found   []vitals.Ignored
 
-	unreached int // see unreachedLooks
+	// These count the looks of lookAtReachability with and without a request of another node.
+	reached, unreached int
 
 	// Checking a password takes tens of milliseconds, so it is repeated only after a change.
 	checked  [2]string // the password, and the hashes of the user

@@ -22,7 +22,7 @@ import (
 // reachability is what a node knows about the way from other nodes to it.
 type reachability struct {
 	choice   ownhost.Choice                 // zero if the settings name all hosts; after the start, settingsWatch owns it
-	reached  atomic.Bool                    // a request of another node has arrived
+	asked    atomic.Bool                    // a request of another node has arrived since the last look
 	obstacle atomic.Pointer[vitals.Ignored] // why none arrives, if that is known
 }
 
@@ -145,14 +145,21 @@ func (s *Server) warnOfLoopback(ctx context.Context) {
 // takes some seconds to accept the new address.
 const unreachedLooks = 5
 
-// lookAtReachability reports a node that nobody has reached since its start. A later silence is a
-// failure of the network, and no mistake in the settings.
+// lookAtReachability reports a node whose address has not worked since its start. A later silence
+// is a failure of the network, and no mistake in the settings.
 func (w *settingsWatch) lookAtReachability() {
-	reached := w.reach.reached.Load()
-	if err := w.reach.choice.Save(w.cfg.Host.Disk(), w.cfg.DataDir, reached); err != nil {
+	asked := w.reach.asked.Swap(false)
+	if asked {
+		w.reached++
+		w.unreached = 0
+	}
+	// The first requests to a member may have come by its previous address.
+	isNew := w.savedClusterID == ""
+	confirmed := w.reached > unreachedLooks || (isNew && w.reached > 0)
+	if err := w.reach.choice.Save(w.cfg.Host.Disk(), w.cfg.DataDir, confirmed); err != nil {
 		w.log.Debug("cannot save the advertised address; trying again", "error", err)
 	}
-	if reached {
+	if asked || confirmed {
 		w.reach.obstacle.Store(nil)
 		return
 	}

@@ -23,6 +23,8 @@ func TestNodeThatNobodyReachesNamesTheSetting(t *testing.T) {
 		r.kill(m)
 		m.change = func(cfg *Config) { cfg.Peer.Advertise = m.ip.String() + ":1" }
 		r.start(m)
+		r.await("the node is up", func() bool { return m.server.Load() != nil })
+		m.server.Load().reach.asked.Store(true) // as when a request is faster than the gossip
 		r.await("the log warns", func() bool { return strings.Contains(r.log.String(), warning) })
 		r.await("doctor gets the setting", func() bool {
 			return slices.ContainsFunc(m.server.Load().latestVitals().Ignored, func(f vitals.Ignored) bool {
