@@ -91,6 +91,21 @@ func TestFirstCommandThatNeedsTheLevelWorks(t *testing.T) {
 	}
 }
 
+func TestFirstScriptThatNeedsTheLevelWorksWithoutLeaderWait(t *testing.T) {
+	t.Parallel()
+	withUpgradedRack(t, 3, keyspace.LevelPreferredZone, func(r *rack, _ func(*rackMachine, int)) {
+		follower := r.roles()[1]
+		follower.stop()
+		follower.change = func(cfg *Config) { cfg.LeaderWait = 0 }
+		follower.start()
+		r.awaitWhole()
+		r.downgradeUntil()
+		if got := follower.do(`EVAL "return redis.call('msetex', 1, 'k', 'v')" 0`); got != ":1" {
+			r.t.Errorf("got %s, want :1", got)
+		}
+	})
+}
+
 // Release 0.7 switches a user off if a rule names a command that it does not know.
 func TestRuleAboutFinalizeLocksNobodyOutAfterARollback(t *testing.T) {
 	t.Parallel()
