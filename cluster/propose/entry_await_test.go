@@ -46,7 +46,7 @@ func TestLongCommandEndsBesideSteadyWriters(t *testing.T) {
 	})
 }
 
-// A follower needs a round trip to learn that a long command has ended, and to send its write again.
+// A follower needs a round trip to learn that a long command has ended, and to try again.
 func TestHeldWriteOfAFollowerGoesBeforeTheNextLongCommand(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		const roundTrip = 10 * time.Millisecond

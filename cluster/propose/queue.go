@@ -10,7 +10,7 @@ import (
 
 // requestQueue passes requests from their callers to the proposer. It keeps two invariants:
 //
-//   - A request counts in bytes from add until left, also while the proposer has it in its own list.
+//   - A request counts in bytes from add until left, also after the proposer has taken it.
 //   - A request is in open until it is complete. So a deadline, a lost leadership or a shutdown can
 //     end it wherever it is.
 //
@@ -35,7 +35,7 @@ type requestQueue struct {
 	open map[*request]struct{}
 }
 
-// A request of at most limit/smallRequests bytes enters even a full queue. That costs little memory,
+// A request of at most limit/smallRequests bytes enters even a full queue. That costs little,
 // because each client has only one request at a time.
 const smallRequests = 1 << 16
 

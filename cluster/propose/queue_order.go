@@ -8,7 +8,7 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/flow"
 )
 
-// order decides which requests go next when more wait than fit into an entry. In order of arrival, a
+// order picks the next requests when more wait than fit into an entry. In order of arrival, a
 // small write would wait for the whole backlog of the bulk writers. By size alone, a large write
 // might never get its turn. So one rule with two parts serves all sizes:
 //
