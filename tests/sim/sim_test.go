@@ -107,15 +107,14 @@ func TestSeedGivesTheSameTrace(t *testing.T) {
 }
 
 func TestEachCheckerQuotesTheGuarantees(t *testing.T) {
-	page, err := os.ReadFile("../../docs/guarantees.md")
-	if err != nil {
-		t.Fatal(err)
+	var text string
+	for _, name := range []string{"guarantees.md", "reference/limits.md", "leases.md", "go-sdk.md"} {
+		page, err := os.ReadFile("../../docs/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text += strings.Join(strings.Fields(string(page)), " ")
 	}
-	rareCases, err := os.ReadFile("../../docs/reference/limits.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	text := strings.Join(strings.Fields(string(page)+string(rareCases)), " ")
 	file, err := parser.ParseFile(token.NewFileSet(), "world/checkers.go", nil, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -128,7 +127,7 @@ func TestEachCheckerQuotesTheGuarantees(t *testing.T) {
 		case *ast.BasicLit:
 			if promise, _ := strconv.Unquote(n.Value); !names[n] {
 				if promises++; !strings.Contains(text, promise) {
-					t.Errorf("neither the guarantees nor their limits say %q", promise)
+					t.Errorf("the manual does not say %q", promise)
 				}
 			}
 		}

@@ -37,6 +37,7 @@ var plainPops = []string{
 // Unlike Traffic, it leaves the verdict to its caller, who knows the faults: call StopProducers,
 // wait until Drained returns nil, call Stop, and find a cause for each job that Arrivals has twice.
 type Workers struct {
+	namespace            string
 	queues               [2]string
 	pace                 time.Duration
 	producing, working   context.Context
@@ -47,6 +48,7 @@ type Workers struct {
 	mu      sync.Mutex
 	pushed  map[string]harness.Outcome
 	arrived map[string][]Arrival
+	polls   map[string]Poll
 }
 
 // Arrival is a pop that has given a job to a worker.
@@ -59,10 +61,10 @@ type Arrival struct {
 // StartWorkers needs Addrs, Dial and Pace of the options, and also uses TLS and the login. The name,
 // a word, sets the queues apart from those of other calls.
 func StartWorkers(name string, o Options, rng *rand.Rand) *Workers {
-	prefix := strings.Replace(ProtectedQueues, "*", name, 1)
+	namespace := strings.Replace(ProtectedQueues, "*", name+":", 1)
 	w := &Workers{
-		queues: [2]string{prefix + "/a", prefix + "/b"}, pace: o.Pace,
-		pushed: map[string]harness.Outcome{}, arrived: map[string][]Arrival{},
+		namespace: namespace, queues: [2]string{namespace + "queue:a", namespace + "queue:b"}, pace: o.Pace,
+		pushed: map[string]harness.Outcome{}, arrived: map[string][]Arrival{}, polls: map[string]Poll{},
 	}
 	w.working, w.endPops = context.WithCancel(context.Background())
 	w.producing, w.endPushes = context.WithCancel(w.working)
@@ -86,16 +88,21 @@ func (w *Workers) produce(c caller, rng *rand.Rand) {
 		for range 1 + rng.IntN(3) {
 			args = append(args, fmt.Sprint("job-", w.lastJob.Add(1)))
 		}
-		got := askWithWorkerTimeout(c, args)[0]
-		if _, failed := got.reply.(harness.RedisError); failed {
-			got.outcome = harness.NotApplied
-		}
-		w.mu.Lock()
-		for _, job := range args[2:] {
-			w.pushed[job] = got.outcome
-		}
-		w.mu.Unlock()
+		w.enqueue(c, args, args[2:]...)
 		harness.Sleep(w.producing, harness.RandomDuration(rng, 8*w.pace))
+	}
+}
+
+// enqueue sends a command that adds jobs, and records its outcome.
+func (w *Workers) enqueue(c caller, args []string, jobs ...string) {
+	got := askWithWorkerTimeout(c, args)[0]
+	if _, failed := got.reply.(harness.RedisError); failed {
+		got.outcome = harness.NotApplied
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, job := range jobs {
+		w.pushed[job] = got.outcome
 	}
 }
 
@@ -108,7 +115,7 @@ func (w *Workers) work(node int, slow bool, c caller, rng *rand.Rand) {
 			pops = append(pops, w.SomePop(rng))
 		}
 		for i, got := range askWithWorkerTimeout(c, pops...) {
-			jobs += w.take(got.reply, Arrival{Pop: strings.Join(pops[i], " "), Node: node, Sent: sent, Answered: time.Now()})
+			jobs += len(w.Take(got.reply, Arrival{Pop: strings.Join(pops[i], " "), Node: node, Sent: sent, Answered: time.Now()}))
 		}
 		if rng.IntN(20) == 0 {
 			c.close()
@@ -127,17 +134,24 @@ func askWithWorkerTimeout(c caller, commands ...[]string) []answer {
 	return c.call(ctx, commands...)
 }
 
-func (w *Workers) take(reply any, a Arrival) (jobs int) {
+// Take records the jobs in the reply to a pop, and returns them.
+func (w *Workers) Take(reply any, a Arrival) (jobs []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, a.Job = range leaves(reply) {
+		if job, ok := parseScheduled(a.Job); ok {
+			a.Job = job.JID
+		}
 		if !slices.Contains(w.queues[:], a.Job) {
 			w.arrived[a.Job] = append(w.arrived[a.Job], a)
-			jobs++
+			jobs = append(jobs, a.Job)
 		}
 	}
 	return jobs
 }
+
+// Queues returns the keys of the queues.
+func (w *Workers) Queues() []string { return w.queues[:] }
 
 // SomePop returns a command that takes jobs from the queues.
 func (w *Workers) SomePop(rng *rand.Rand) []string {

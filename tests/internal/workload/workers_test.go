@@ -20,7 +20,7 @@ func TestWorkersNoticeLostAndRefusedJobs(t *testing.T) {
 			queues: [2]string{"queue"}, arrived: map[string][]Arrival{},
 			pushed: map[string]harness.Outcome{"a": harness.Acknowledged, "b": harness.Unknown, "c": harness.NotApplied},
 		}
-		w.take(reply, Arrival{})
+		w.Take(reply, Arrival{})
 		if err := w.Drained(); !strings.HasSuffix(fmt.Sprint(err), want) {
 			t.Errorf("after %v: %v, want %q", reply, err, want)
 		}

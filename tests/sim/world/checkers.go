@@ -1,6 +1,7 @@
 package world
 
-// checker looks for one kind of failure. promise is its sentence in docs/guarantees.md.
+// checker looks for one kind of failure. promise is its sentence in docs/guarantees.md, or in the
+// page on locks or on the SDK.
 //
 // Whoever acts for a checker calls record.checked each time that the checker could have objected,
 // and record.excused each time that the conditions keep it from checking. A search fails if a
@@ -55,6 +56,15 @@ var (
 	lockPasses  = newChecker("lock passes", "The next waiter then gets it, with a higher revision as its fencing token.")
 	rightsHold  = newChecker("rights", "Changes of users and roles also apply to open connections and watches.")
 	freshCaches = newChecker("fresh caches", "A node that answers invalidates a changed key within 4 s, in the order of the writes, or disconnects you.")
+)
+
+// The checkers of package client/lock.
+var (
+	oneSDKHolder     = newChecker("one SDK holder", "let one process at a time do something.")
+	tokensRise       = newChecker("tokens rise", "Each holder has a higher token than all earlier ones.")
+	lineKeepsOrder   = newChecker("line keeps its order", "Waiters get the lock in the order of their arrival")
+	lineMoves        = newChecker("line moves", "A release hands the lock to the first waiter")
+	lockLeavesNoKeys = newChecker("lock leaves no keys", "The last release then deletes all keys of the lock")
 )
 
 // The checkers of progress.
@@ -119,6 +129,7 @@ var (
 var (
 	jobArrives     = newChecker("job arrives", redelivered)
 	leavesNoRecord = newChecker("delivery ends", redelivered)
+	workerStops    = newChecker("SDK worker stops", "A pop in flight first learns its outcome.")
 	jobComesOnce   = newChecker("job comes once", "A job comes twice only after a failure, or if its worker disconnects.")
 )
 

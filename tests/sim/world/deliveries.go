@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -17,24 +18,45 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 	"github.com/raftcask/raftcask/tests/internal/workload"
+	"github.com/raftcask/raftcask/tests/sim/goruntime"
 )
 
 var plainPops = kind{"plain pops", popPlainly}
+
+const workersPace = 150 * time.Millisecond
 
 // workers are those of a program or of a trial.
 type workers struct {
 	*program
 	*workload.Workers
+	// unconfirmed has as keys the jobs of SDK workers that were killed, or closed amid faults.
+	unconfirmed sync.Map
 }
 
+// popPlainly has pollers of scheduled jobs in half of the runs, and SDK workers in another half.
 func popPlainly(p *program) {
 	var started atomic.Pointer[workers]
 	var ended atomic.Bool
 	p.repeat(time.Second, func() { // after an upgrade, the level comes late
-		if started.Load() == nil && !ended.Load() {
-			started.Store(p.startWorkers())
+		if started.Load() != nil || ended.Load() {
+			return
 		}
+		w := p.startWorkers()
+		if w != nil && turns(p.plan.seed).of("pollers", 2) {
+			w.StartPollers(p.net.workloadOptions(workersPace), rand.New(rand.NewPCG(rand.Uint64(), 0)))
+		}
+		started.Store(w)
 	})
+	if goruntime.Exact() && turns(p.plan.seed).of("SDK workers", 2) {
+		for range 2 {
+			computer := p.onNewComputer()
+			p.repeat(time.Second, func() {
+				if w := started.Load(); w != nil && !ended.Load() {
+					w.runSDKWorker(computer)
+				}
+			})
+		}
+	}
 	p.repeat(5*time.Second, func() {
 		if w := started.Load(); w != nil && !ended.Load() {
 			w.popAndLeave()
@@ -56,8 +78,8 @@ func (p *program) startWorkers() *workers {
 }
 
 func (p *program) newWorkers() *workers {
-	o := p.net.workloadOptions(150 * time.Millisecond)
-	return &workers{p, workload.StartWorkers(strings.ReplaceAll(p.name, " ", "-"), o, rand.New(rand.NewPCG(rand.Uint64(), 0)))}
+	o := p.net.workloadOptions(workersPace)
+	return &workers{program: p, Workers: workload.StartWorkers(strings.ReplaceAll(p.name, " ", "-"), o, rand.New(rand.NewPCG(rand.Uint64(), 0)))}
 }
 
 // removeBusyNode is a trial, because amid faults another node's failure nearly always excuses a
@@ -104,10 +126,24 @@ func (w *workers) finish() {
 		w.checked(jobArrives)
 		if len(arrivals) == 1 {
 			w.checked(jobComesOnce)
-		} else if w.checks(jobComesOnce, !workload.Unexplained(arrivals, w.failed)) {
+		} else if w.checks(jobComesOnce, w.mayRepeat(arrivals)) {
 			w.object(jobComesOnce, "%s has come again without a cause: %s", arrivals[0].Job, w.describe(arrivals))
 		}
 	}
+}
+
+// mayRepeat reports whether the arrivals of one job have a cause.
+func (w *workers) mayRepeat(arrivals []workload.Arrival) bool {
+	last := arrivals[len(arrivals)-1]
+	if _, unconfirmed := w.unconfirmed.Load(last.Job); unconfirmed {
+		return true
+	}
+	if poll, polled := w.PollOf(last.Job); polled {
+		if poll.Push == harness.Unknown || w.failed(poll.Node, poll.Sent, last.Answered) {
+			return true
+		}
+	}
+	return !workload.Unexplained(arrivals, w.failed)
 }
 
 // returnDelay is the most that slow disks add to the return of a job. docs/queues.md has the factors.
@@ -122,8 +158,15 @@ func (w *world) returnDelay() time.Duration {
 
 func (w *workers) describe(arrivals []workload.Arrival) string {
 	var parts []string
+	if poll, polled := w.PollOf(arrivals[0].Job); polled {
+		parts = append(parts, fmt.Sprintf("polled at %s at %.3f s", w.machines[poll.Node].name, poll.Sent.Sub(w.begin).Seconds()))
+	}
 	for _, a := range arrivals {
-		parts = append(parts, fmt.Sprintf("%s at %s from %.3f to %.3f s", a.Pop, w.machines[a.Node].name, a.Sent.Sub(w.begin).Seconds(), a.Answered.Sub(w.begin).Seconds()))
+		node := "the SDK's node"
+		if a.Node != anyNode {
+			node = w.machines[a.Node].name
+		}
+		parts = append(parts, fmt.Sprintf("%s at %s from %.3f to %.3f s", a.Pop, node, a.Sent.Sub(w.begin).Seconds(), a.Answered.Sub(w.begin).Seconds()))
 	}
 	return strings.Join(parts, "; ")
 }
@@ -155,7 +198,11 @@ const reconnectTime = 2 * time.Second
 
 // failed reports whether a node may have been unable to confirm or renew a delivery.
 func (w *workers) failed(node int, from, to time.Time) bool {
-	own, samples := w.machines[node].only(), w.samplesSince(from.Add(-reconnectTime))
+	own := allNodes
+	if node != anyNode {
+		own = w.machines[node].only()
+	}
+	samples := w.samplesSince(from.Add(-reconnectTime))
 	if i := slices.IndexFunc(samples, func(s sample) bool { return s.at.After(to) }); i >= 0 {
 		samples = samples[:i]
 	}

@@ -70,6 +70,7 @@ var focusedKinds = []kind{
 	{"sequences", sendSequences},
 	{"dialogs", playDialogs},
 	plainPops,
+	{"lock line", contendInLine},
 }
 
 // program is a client on a computer of its own.
