@@ -44,8 +44,10 @@ type contender struct {
 	scripts atomic.Int64
 	// deafUntil holds back the replies to it, in Unix nanoseconds.
 	deafUntil atomic.Int64
-	cancel    context.CancelFunc
-	result    chan *lock.Lock
+	// slowUntil does the same only for the answers to its attempts, and muteUntil for its requests.
+	slowUntil, muteUntil atomic.Int64
+	cancel               context.CancelFunc
+	result               chan *lock.Lock
 }
 
 type contenderConn struct {
@@ -55,12 +57,16 @@ type contenderConn struct {
 
 func (c contenderConn) Write(b []byte) (int, error) {
 	c.of.scripts.Add(int64(strings.Count(string(b), "EVALSHA")))
+	time.Sleep(time.Until(time.Unix(0, c.of.muteUntil.Load())))
 	return c.Conn.Write(b)
 }
 
 func (c contenderConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	time.Sleep(time.Until(time.Unix(0, c.of.deafUntil.Load())))
+	if strings.HasPrefix(string(b[:n]), "*5\r\n:") {
+		time.Sleep(time.Until(time.Unix(0, c.of.slowUntil.Load())))
+	}
 	return n, err
 }
 
@@ -249,16 +255,22 @@ func TestLockThatWasHandedOverEndsBeforeTheClusterEndsIt(t *testing.T) {
 	})
 }
 
+// The waiter is handed the lock while it awaits the answer to an attempt. When that comes, it looks
+// at the notice or at its timer by chance, so the test has several rounds.
 func TestLockIsNotUsedByAWaiterThatHearsOfItTooLate(t *testing.T) {
 	withLocking(t, func(l *locking) {
-		held := l.take()
-		waiters := l.lineUp(2, time.Second)
-		waiters[0].deafUntil.Store(time.Now().Add(2 * time.Second).UnixNano())
-		l.must(held.Release())
-		held = l.awaitLock(waiters[1], 2*time.Second)
-		time.Sleep(lockTTL)
-		l.must(held.Release())
-		l.serve(promptly, waiters[0])
+		for range 10 {
+			held := l.take()
+			waiters := l.lineUp(2, time.Second)
+			waiters[0].slowUntil.Store(time.Now().Add(2 * time.Second).UnixNano())
+			time.Sleep(time.Second / 3) // its next attempt is applied
+			waiters[0].muteUntil.Store(waiters[0].slowUntil.Load())
+			l.must(held.Release())
+			held = l.awaitLock(waiters[1], 2*time.Second)
+			time.Sleep(time.Second)
+			l.must(held.Release())
+			l.serve(promptly, waiters[0])
+		}
 	})
 }
 
