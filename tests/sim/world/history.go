@@ -102,9 +102,10 @@ func (c *contents) live(key string) (s stored, found bool) {
 func (c *contents) compare(got contents) error {
 	all := maps.Clone(c.keys)
 	maps.Copy(all, got.keys)
+	expected := contents{time: c.timeIn(got), keys: c.keys}
 	var wrong []string
 	for _, key := range slices.Sorted(maps.Keys(all)) {
-		want, wanted := c.live(key)
+		want, wanted := expected.live(key)
 		switch have, found := got.keys[key]; {
 		case wanted && !found:
 			wrong = append(wrong, fmt.Sprintf("%q of entry %d is missing", key, want.Version))
@@ -118,6 +119,18 @@ func (c *contents) compare(got contents) error {
 		return fmt.Errorf("%d keys differ from the data at entry %d: %s", len(wrong), c.index, wrong[:min(len(wrong), 3)])
 	}
 	return nil
+}
+
+// timeIn returns the time at which keys have expired in a copy. A restore or a recovery skips
+// indexes and logs its own time, which is ahead of the clock only by the cluster's correction.
+func (c *contents) timeIn(other contents) int64 {
+	if other.index <= c.index {
+		return c.time
+	}
+	if _, corrected := c.keys[string(keyspace.Clock)]; corrected {
+		return max(c.time, other.time)
+	}
+	return max(c.time, min(other.time, time.Now().UnixMilli()))
 }
 
 func contentsOf(store *bitcask.Store) (c contents, err error) {
