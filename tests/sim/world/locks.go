@@ -268,7 +268,7 @@ func (l *lockLine) hasNoKeys() error {
 	reply, _ := l.net.asOperator().ask(l.anyMachine(), l.stepTime(), "KEYS", linedLock+"*")
 	keys, answered := reply.([]any)
 	if !l.options.LeaveNoKeys {
-		keys = slices.DeleteFunc(keys, func(key any) bool { return key == linedLockToken })
+		keys = slices.DeleteFunc(slices.Clone(keys), func(key any) bool { return key == linedLockToken })
 	}
 	if !answered || len(keys) > 0 {
 		return fmt.Errorf("KEYS says %v", reply)
