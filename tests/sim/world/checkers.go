@@ -42,7 +42,7 @@ var (
 	rightRefusals  = newChecker("refusals", "A node refuses a valid command only for these causes")
 	leavesNothing  = newChecker("rest", "A client that leaves keeps no place in any queue")
 	wholeOrder     = newChecker("whole order", linearizable)
-	onlyOnce       = newChecker("only once", "Once a request with `ONCE` has its answer, no [late copy](exactly-once.md#late-copies) takes effect.")
+	onlyOnce       = newChecker("only once", "Once a request with `ONCE` has its answer, no [late copy](../exactly-once.md#late-copies) takes effect.")
 	staysExpired   = newChecker("stays expired", "A key or field that you have found expired never comes back.")
 	unknownIsOver  = newChecker("unknown is final", "may have been applied, but will not be applied later")
 	timelyExpiry   = newChecker("expiry", "A key ends within a second of its time to live, even if one machine's clock is wrong or is set")
