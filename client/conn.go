@@ -3,79 +3,45 @@ package client
 import (
 	"bufio"
 	"errors"
-	"fmt"
 	"net"
 	"runtime"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 )
 
-// fate says what one try did to a request.
-type fate int
-
-const (
-	notApplied fate = iota // certainly nothing happened
-	answered
-	refused // answered with an error that trying again would not change
-	unknown // sent but not answered, or answered with UNKNOWN
-)
-
-// outcome is the state of one request after a try.
-type outcome struct {
-	fate    fate
-	reply   any   // the answer, for the fate answered
-	err     error // the error, for all other fates
-	unknown error // error of the first try that may have applied the write; nil if there was none
-}
-
-// definite has the error codes that mean: the command was certainly not applied, and another try
-// can help.
-var definite = set("TRYAGAIN CLUSTERDOWN MOVED READONLY LOADING")
-
-// farewell is the last answer of a node that stops. The node has not executed the commands that it
-// leaves unanswered. The method greet asks for a farewell on idle connections too, because a
-// command may be on its way to the node.
-const farewell = "TRYAGAIN not applied: this node is stopping and reads no more commands"
-
-// These answers mean that a node has not carried out a command, but may have carried out later ones
-// on the connection. The client may still repeat the command: the order of different calls does not
-// matter, and the function unsettled keeps the order within a call.
-const (
-	outOfOrder  = "; later commands of the pipeline may have been applied" // ends the answer to a write that was not applied
-	notAnswered = "ERR not answered: "                                     // begins the answer to a read
-)
-
-// discarded begins the answer to an EXEC that applied nothing. The keys are no longer watched, so
-// the transaction must begin again.
-const discarded = "EXECABORT Transaction discarded, "
-
 // call is one try: requests that are written together. After the method send, the connection owns
 // the call until it closes the channel done, or until the caller calls abandon.
 type call struct {
-	requests     []request
-	outcomes     []outcome
-	silenceLimit time.Duration // how long the node may be silent before the client considers it hung; 0 if the call may take long
-	delay        time.Duration // how much longer than that, and than AttemptTimeout, the cluster's load may keep the node silent
-	reads        bool          // all requests are reads, so another node can answer them if this one hangs
-	movable      bool          // each request is a read or has a receipt, so it need not wait behind another call
-	renews       bool          // it is a renewal, which may be repeated
-	waits        bool          // it is a blocking command, whose silence means nothing
-	pops         bool          // Its answers may have jobs.
-	began        time.Time     // It is set only if the call pops.
-	written      func()        // See operation.written.
-	overdue      int           // how often it has had no answer in time; each time doubles the next
-	expected     int           // number of answers
-	done         chan struct{} // closed when all answers are there, or none will come
+	requests []request
+	outcomes []outcome
+	expected int           // The call needs this many answers.
+	done     chan struct{} // It is closed when all answers are there, or none will come.
 
-	// Guarded by conn.mu.
-	got   int       // number of answers so far
-	sent  time.Time // zero if the node has certainly read nothing of the call
-	bytes int       // size of the requests; 0 until they are sent
-	stuck bool      // it was the oldest call when the connection ended for its silence
-	left  bool      // nobody waits for the answers any more; they are skipped
+	// silenceLimit is how long the node may be silent before the client considers it hung. It is 0
+	// if the call may take long.
+	silenceLimit time.Duration
+	// delay is added to silenceLimit and to AttemptTimeout, to allow for the cluster's load.
+	delay time.Duration
+	// overdue says how often AttemptTimeout is doubled for this call.
+	overdue int
+
+	reads   bool // All requests are reads, so another node can answer them if this one hangs.
+	movable bool // Each request is a read or has a receipt, so the call can go on elsewhere.
+	renews  bool // The call is a renewal, which may be repeated.
+	waits   bool // The call is a blocking command, whose silence means nothing.
+
+	pops    bool      // The answers may have jobs.
+	began   time.Time // It is set only if the call pops.
+	written func()    // If it is not nil, the writer calls it once the requests are in the socket.
+
+	// conn.mu guards the fields below.
+	got   int       // This many answers have arrived.
+	sent  time.Time // It is zero if the node has certainly read nothing of the call.
+	bytes int       // It is the size of the requests, or 0 until they are sent.
+	stuck bool      // The call was the oldest one when the connection ended for its silence.
+	left  bool      // Nobody waits for the answers any more, so the reader skips them.
 }
 
 // conn is a connection that many callers share. One goroutine writes their commands. Another one
@@ -86,24 +52,29 @@ type conn struct {
 	node    *node
 	net     net.Conn
 	in      *bufio.Reader
-	hungUp  func() bool   // asks the system whether the server has closed an idle connection; nil if the system cannot tell
-	wake    chan struct{} // capacity 1: there is something to write, or the connection has ended
-	dead    atomic.Bool   // the connection takes no more calls
-	retired atomic.Bool   // the connection ends as soon as no answer is due
 	opened  time.Time
-	active  atomic.Int64 // when the node last sent a byte, or took a part of a long command; in ns since opened
+	wake    chan struct{} // It tells the writer that calls are queued, or that c has ended.
+	dead    atomic.Bool   // The connection is lent to no more callers.
+	retired atomic.Bool   // The connection ends as soon as no answer is due.
+
+	// hungUp asks the system whether the server has closed an idle connection. It is nil if the
+	// system cannot tell.
+	hungUp func() bool
+	// active says when the node last sent a byte or took a part of a long command, in nanoseconds
+	// since opened.
+	active atomic.Int64
 
 	redelivers bool     // The node has accepted redeliverCapability.
 	onWritten  []func() // The writer owns these; see call.written.
 
 	mu        sync.Mutex
 	queued    []*call
-	flying    []*call // written and not completely answered
-	over      error   // why the connection ended; nil until then
-	watched   bool    // the timer is running
-	timer     *time.Timer
-	due       time.Time // when the timer should fire
-	suspected time.Time // when watch last reported the silence
+	flying    []*call     // These calls are written, and not completely answered.
+	over      error       // It says why the connection has ended, and is nil until then.
+	watched   bool        // The timer is running.
+	timer     *time.Timer // It calls watch.
+	due       time.Time   // The timer should fire then.
+	suspected time.Time   // The method watch last reported the silence then.
 }
 
 func newConn(n *node, raw net.Conn) *conn {
@@ -170,7 +141,9 @@ func (call *call) leave(err error) {
 	for i := call.got; i < call.expected; i++ {
 		call.outcomes[i] = lost
 	}
-	call.left, call.requests, call.outcomes = true, nil, nil
+	call.left = true
+	call.requests = nil
+	call.outcomes = nil
 }
 
 // writeSize is the largest number of bytes in one Write. The method take collects about that many.
@@ -180,7 +153,8 @@ const writeSize = 256 << 10
 func (c *conn) write() {
 	var buf []byte
 	for range c.wake {
-		runtime.Gosched() // other goroutines can add their commands first, so that one system call writes them all
+		// Let other goroutines add their commands, so that one system call writes them all.
+		runtime.Gosched()
 		for {
 			more, err := c.take(&buf)
 			if err != nil {
@@ -196,7 +170,8 @@ func (c *conn) write() {
 					c.readOut(err)
 					return
 				}
-				if rest = rest[n:]; len(rest) > 0 { // the node has received a part, so it is not silent
+				rest = rest[n:]
+				if len(rest) > 0 { // the node has received a part, so it is not silent
 					c.active.Store(int64(time.Since(c.opened)))
 				}
 			}
@@ -215,7 +190,8 @@ func (c *conn) write() {
 // prove that the node has not executed the unanswered commands.
 func (c *conn) readOut(err error) {
 	c.dead.Store(true)
-	if c.net.SetReadDeadline(time.Now().Add(time.Second)) != nil {
+	deadlineErr := c.net.SetReadDeadline(time.Now().Add(time.Second))
+	if deadlineErr != nil {
 		c.end(err, false)
 	}
 }
@@ -234,7 +210,9 @@ func (c *conn) take(buf *[]byte) (bool, error) {
 	case len(c.flying) == 0 && c.hungUp != nil && c.hungUp():
 		return false, errHungUp
 	}
-	b, now, taken := (*buf)[:0], time.Now(), 0
+	b := (*buf)[:0]
+	now := time.Now()
+	taken := 0
 	for _, call := range c.queued {
 		if len(b) >= writeSize {
 			break
@@ -247,7 +225,8 @@ func (c *conn) take(buf *[]byte) (bool, error) {
 		for i := range call.requests {
 			b = appendCommand(b, &call.requests[i])
 		}
-		call.sent, call.bytes = now, len(b)-before
+		call.sent = now
+		call.bytes = len(b) - before
 		c.flying = append(c.flying, call)
 		if call.written != nil {
 			c.onWritten = append(c.onWritten, call.written)
@@ -274,8 +253,9 @@ func (c *conn) read() {
 			c.end(errorReply(farewell), true)
 			return
 		}
-		if !c.deliver(reply) {
-			c.end(errHungUp, false) // nobody asked for this answer, or it was the last one of a retired connection
+		goesOn := c.deliver(reply)
+		if !goesOn { // nobody asked for this answer, or it was the last of a retired connection
+			c.end(errHungUp, false)
 			return
 		}
 	}
@@ -293,7 +273,8 @@ func (c *conn) deliver(reply any) bool {
 	if !call.left {
 		call.outcomes[call.got] = c.classify(reply)
 	}
-	if call.got++; call.got < call.expected {
+	call.got++
+	if call.got < call.expected {
 		return true
 	}
 	c.flying[0] = nil // frees the memory of the call
@@ -302,23 +283,6 @@ func (c *conn) deliver(reply any) bool {
 		close(call.done)
 	}
 	return !c.retired.Load() || len(c.flying)+len(c.queued) > 0
-}
-
-// classify decides the fate of a request from its answer.
-func (c *conn) classify(reply any) outcome {
-	text, failed := reply.(errorReply)
-	if !failed {
-		return outcome{fate: answered, reply: reply}
-	}
-	switch word := code(string(text)); {
-	case definite[word], strings.HasPrefix(string(text), "ERR not applied: ") && strings.HasSuffix(string(text), outOfOrder),
-		strings.HasPrefix(string(text), discarded):
-		return outcome{fate: notApplied, err: c.node.because(text)}
-	case word == "UNKNOWN", strings.HasPrefix(string(text), notAnswered):
-		return outcome{fate: unknown, err: c.node.because(text)}
-	default:
-		return outcome{fate: refused, err: text}
-	}
 }
 
 // end closes the connection and decides the fate of every call on it. The parameter unread says
@@ -368,129 +332,4 @@ func (c *conn) retire() {
 func (c *conn) discard() {
 	c.retired.Store(true)
 	c.end(errHungUp, false)
-}
-
-// suspicion is how long a node may be silent before the client considers it hung and sends reads
-// elsewhere. Nodes answer within milliseconds, but a disk may be slow for a moment. Tests change
-// core.suspicion.
-const suspicion = 300 * time.Millisecond
-
-func (c *conn) suspicionTime() time.Duration {
-	return min(c.node.core.suspicion, c.node.core.opts.AttemptTimeout)
-}
-
-// silenceLimitAt returns how long a node may be silent during a try. The first try has number 1.
-// The time doubles with each further try.
-func (c *conn) silenceLimitAt(try int) time.Duration {
-	return min(c.suspicionTime()<<min(try-1, 8), c.node.core.opts.AttemptTimeout)
-}
-
-// timePerMiB is how much longer a node may take for each MiB of a write.
-const timePerMiB = 100 * time.Millisecond
-
-// lateness is how late the timer may fire. If it fires even later, this process got too little CPU,
-// and the node may have answered in time.
-const lateness = 100 * time.Millisecond
-
-func (c *conn) watchAfter(d time.Duration) {
-	c.due = time.Now().Add(d)
-	if c.timer == nil {
-		c.timer = time.AfterFunc(d, c.watch)
-		return
-	}
-	c.timer.Reset(d)
-}
-
-// watch checks how long the node has been silent while answers are due. The timer calls it. The
-// callers cannot check this, because many of them give up before the silence is long enough.
-func (c *conn) watch() {
-	nodes := c.node.core.nodes
-	elsewhere, deposed := nodes.leadsElsewhere(c.node)
-	c.mu.Lock()
-	if c.over != nil || len(c.flying) == 0 {
-		c.watched = false
-		c.mu.Unlock()
-		return
-	}
-	now := time.Now()
-	if now.Sub(c.due) > lateness || c.hungUp != nil && c.hungUp() { // an answer may be waiting to be read
-		c.active.Store(int64(now.Sub(c.opened)))
-	}
-	front := c.flying[0]
-	limit := c.node.core.opts.AttemptTimeout<<min(front.overdue, 8) + time.Duration(front.bytes>>20)*timePerMiB + front.delay
-	silence := c.quiet(front, now)
-	if silence >= limit {
-		if !front.left { // a caller that has left reads this without the lock
-			front.stuck = true
-		}
-		c.mu.Unlock()
-		c.end(fmt.Errorf("no answer within %v", limit), false)
-		return
-	}
-	late := silence >= c.suspicionTime()
-	untilSuspect := c.suspicionTime() + front.delay - silence
-	suspect := untilSuspect <= 0 && front.silenceLimit > 0 && now.Sub(c.suspected) >= c.suspicionTime()
-	if suspect {
-		c.suspected = now
-	}
-	c.leaveForLeaderLocked(now, deposed, elsewhere && (suspect || c.node.silent.Load()))
-	next := min(limit-silence, c.leaveLateLocked(now))
-	if untilSuspect > 0 {
-		next = min(next, untilSuspect)
-	}
-	// The other nodes tell whether a late write waits for a leader that is gone.
-	looks := late && !front.reads && !front.waits && !front.left
-	switch {
-	case !late:
-		next = min(next, c.suspicionTime()-silence)
-	case looks && silence < c.suspicionTime()+succession:
-		next = min(next, discoverSoon)
-	}
-	c.watchAfter(next)
-	c.mu.Unlock()
-	// The oldest write may be a long command, or wait for one. It must not hold up the others. So they
-	// go again on another connection, and this one takes no more.
-	if suspect && !front.reads {
-		c.retire()
-	}
-	if suspect {
-		nodes.suspect(c.node)
-	} else if looks {
-		nodes.look()
-	}
-}
-
-// quiet returns for how long a call has heard nothing from the node.
-func (c *conn) quiet(call *call, now time.Time) time.Duration {
-	return min(now.Sub(call.sent), now.Sub(c.opened)-time.Duration(c.active.Load()))
-}
-
-// leaveForLeaderLocked ends the calls that the next leader can finish: the writes that were sent
-// before this node was deposed, and all that a silent node has left unanswered.
-func (c *conn) leaveForLeaderLocked(now, deposed time.Time, silent bool) {
-	for _, call := range c.flying {
-		outdated := !call.reads && !call.waits && !call.sent.After(deposed)
-		if !call.left && (call.movable || call.renews) && (outdated || silent && c.quiet(call, now) >= c.suspicionTime()) {
-			call.leave(c.node.because(errReplaced))
-			close(call.done)
-		}
-	}
-}
-
-// leaveLateLocked ends the calls whose silenceLimit is over, except for the oldest write. It
-// returns when to look again.
-func (c *conn) leaveLateLocked(now time.Time) (next time.Duration) {
-	next, front := c.suspicionTime(), c.flying[0]
-	for _, call := range c.flying {
-		if call.left || call.silenceLimit == 0 || !call.reads && (!call.movable || call == front) {
-			continue
-		}
-		if rest := call.silenceLimit + call.delay - c.quiet(call, now); rest > 0 {
-			next = min(next, rest)
-			continue
-		}
-		call.leave(c.node.because(fmt.Errorf("no answer within %v", call.silenceLimit+call.delay)))
-		close(call.done)
-	}
-	return next
 }

@@ -72,7 +72,7 @@ var longChanges = []change{
 	}},
 	// The SDK's renewal of a lock waits behind a long command on their connection.
 	{"renewal-waits-behind-a-long-command", "client TestLongCommandHoldsUpNoOtherWriteOfItsClient", `another write took`, edits{
-		{"client/conn.go", `(!call.movable || call == front)`, `front != nil`},
+		{"client/conn_silence.go", `(!call.movable || call == front)`, `front != nil`},
 	}},
 	// A renewal stays unread behind a command that waits on the same connection.
 	{"renewal-stays-unread", "internal/server TestRenewalBehindAWaitingCommandKeepsItsLease", `the renewal got "-NOLEASE`, edits{
