@@ -19,7 +19,8 @@ type undecidedLogin struct{ errorReply }
 
 // dial connects to a node with the password that has worked last, and then with the other one.
 func (n *node) dial() (*conn, view, error) {
-	opts, fallback := &n.core.opts, n.core.fallback.Load()
+	opts := &n.core.opts
+	fallback := n.core.fallback.Load()
 	first, second := opts.Password, opts.FallbackPassword
 	if fallback {
 		first, second = second, first
@@ -29,7 +30,8 @@ func (n *node) dial() (*conn, view, error) {
 	_, undecided := errors.AsType[undecidedLogin](err)
 	if (refused || undecided) && second != "" {
 		firstErr := err
-		if c, v, err = n.dialWith(second); err == nil {
+		c, v, err = n.dialWith(second)
+		if err == nil {
 			n.core.fallback.Store(!fallback)
 		} else if undecided { // the first password may still be right
 			err = firstErr
@@ -50,7 +52,8 @@ func (n *node) dialWith(password string) (*conn, view, error) {
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() }) // makes greet fail when ctx ends
 	c := newConn(n, raw)
 	v, err := c.greet(ctx, password)
-	if !stop() && err == nil {
+	inTime := stop()
+	if !inTime && err == nil {
 		err = context.Cause(ctx)
 	}
 	if err != nil {
@@ -113,7 +116,8 @@ func (c *conn) greet(ctx context.Context, password string) (view, error) {
 			return view{}, fmt.Errorf("greet the node: %w", err)
 		}
 		if text, failed := reply.(errorReply); failed {
-			if i == 0 && password != "" && definite[code(string(text))] {
+			isLogin := i == 0 && password != ""
+			if isLogin && definite[code(string(text))] {
 				return view{}, undecidedLogin{text}
 			}
 			if err := checkGreeting(greeting[i].name, string(text)); err != nil {
@@ -131,9 +135,12 @@ func (c *conn) greet(ctx context.Context, password string) (view, error) {
 	c.redelivers = replies[3] == redeliverCapability
 	c.node.noteRoundTrip(time.Since(begin))
 	v := readView(c.node.addr, replies[2])
-	if text, _ := replies[2].(errorReply); code(string(text)) == "NOPERM" && !c.node.core.receipts.offered.Load() {
+	text, _ := replies[2].(errorReply)
+	infoForbidden := code(string(text)) == "NOPERM"
+	if infoForbidden && !c.node.core.receipts.offered.Load() {
 		var err error
-		if v.receipts, err = c.probeReceipts(); err != nil {
+		v.receipts, err = c.probeReceipts()
+		if err != nil {
 			return view{}, fmt.Errorf("greet the node: %w", err)
 		}
 	}
@@ -156,7 +163,8 @@ func checkGreeting(command, answer string) error {
 	case command == "HELLO" || command == "PING":
 		// Ignore a missing password or missing rights: each later command reports them itself. Also
 		// ignore that an old server does not know HELLO.
-		if definite[word] || harmless[word] || command == "HELLO" && word == "ERR" && answer != full {
+		lacksHello := command == "HELLO" && word == "ERR" && answer != full
+		if definite[word] || harmless[word] || lacksHello {
 			return nil
 		}
 		return errors.New("the node refuses connections: " + answer)
@@ -182,7 +190,8 @@ func (t *topology) join(n *node) (*conn, view, error) {
 		_ = c.net.Close() // err is the error that matters
 		return nil, v, err
 	}
-	if !t.adoptLocked(c) {
+	adopted := t.adoptLocked(c)
+	if !adopted {
 		return nil, v, ErrClosed
 	}
 	return c, v, nil
@@ -238,7 +247,10 @@ func (t *topology) adoptLocked(c *conn) bool {
 	}
 	t.core.stats.dials.Add(1)
 	t.conns[c] = struct{}{}
-	n.failures, n.failure, n.downUntil, n.reached = 0, nil, time.Time{}, true
+	n.failures = 0
+	n.failure = nil
+	n.downUntil = time.Time{}
+	n.reached = true
 	n.silent.Store(false)
 	return true
 }

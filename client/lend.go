@@ -1,5 +1,12 @@
 package client
 
+// Transactions and long commands cannot share a connection, and a new one for each would be slow.
+// So each node has a pool of idle connections. A connection returns to the pool only if it is like
+// a new one: no answer is due, and no transaction is open.
+//
+// A call holds one of the node's PoolSize places from lend to giveBack. A call that waits for an
+// element needs no place, and renewals have places of their own.
+
 import (
 	"errors"
 	"time"
@@ -13,10 +20,12 @@ func (t *topology) lend(o *operation, w way) (*conn, error) {
 		return nil, err
 	}
 	n := c.node
-	if n.countRenewal(w, 1); w.quick {
+	n.countRenewal(w, 1)
+	if w.quick {
 		return c, nil
 	}
-	if c, err = t.lendOwn(o, n, w); err != nil {
+	c, err = t.lendOwn(o, n, w)
+	if err != nil {
 		n.countRenewal(w, -1)
 	}
 	return c, err
@@ -37,7 +46,8 @@ func (t *topology) lendOwn(o *operation, n *node, w way) (*conn, error) {
 		}
 	}
 	for {
-		if c := t.takeIdle(n); c != nil {
+		c := t.takeIdle(n)
+		if c != nil {
 			return c, nil
 		}
 		if err := t.dialFor(o, n); err != nil {
@@ -80,7 +90,8 @@ func (t *topology) giveBack(c *conn, w way, clean bool) {
 	if w.quick {
 		return
 	}
-	if t.keep(c, clean); !w.waits {
+	t.keep(c, clean)
+	if !w.waits {
 		<-c.node.own[w.lane]
 	}
 }
@@ -121,8 +132,11 @@ func (t *topology) dialFor(o *operation, n *node) error {
 	made := make(chan error, 1)
 	started := t.core.start(func() {
 		c, _, err := t.join(n)
-		if err == nil && !t.keep(c, true) {
-			err = errHungUp
+		if err == nil {
+			kept := t.keep(c, true)
+			if !kept {
+				err = errHungUp
+			}
 		}
 		made <- err
 	})
@@ -135,7 +149,9 @@ func (t *topology) dialFor(o *operation, n *node) error {
 		case err := <-made:
 			return err
 		case <-look:
-			if elsewhere, deposed := t.leadsElsewhere(n); elsewhere && n.silent.Load() || deposed.After(began) {
+			elsewhere, deposed := t.leadsElsewhere(n)
+			silentAndReplaced := elsewhere && n.silent.Load()
+			if silentAndReplaced || deposed.After(began) {
 				return errReplaced
 			}
 			t.look()

@@ -42,7 +42,11 @@ func (n *node) noteRoundTrip(took time.Duration) {
 func (t *topology) nearestLocked(zone string) (best *conn) {
 	for _, addr := range t.order {
 		n := t.nodes[addr]
-		if c := n.reader(zone); c != nil && (best == nil || n.roundTrip.Load() < best.node.roundTrip.Load()) {
+		c := n.reader(zone)
+		if c == nil {
+			continue
+		}
+		if best == nil || n.roundTrip.Load() < best.node.roundTrip.Load() {
 			best = c
 		}
 	}
@@ -56,7 +60,8 @@ func (t *topology) inZoneLocked(zone string, near bool) *conn {
 		return t.nearestLocked(zone)
 	}
 	for range t.order {
-		if c := t.turnLocked().reader(zone); c != nil {
+		n := t.turnLocked()
+		if c := n.reader(zone); c != nil {
 			return c
 		}
 	}
@@ -66,7 +71,8 @@ func (t *topology) inZoneLocked(zone string, near bool) *conn {
 // reader returns the node's connection for reads, unless the node has failed lately, or is outside
 // a zone that is not empty.
 func (n *node) reader(zone string) *conn {
-	if zone != "" && n.zone != zone || time.Since(n.failedAt) <= discoverEvery {
+	outside := zone != "" && n.zone != zone
+	if outside || time.Since(n.failedAt) <= discoverEvery {
 		return nil
 	}
 	return n.ready(readLane)

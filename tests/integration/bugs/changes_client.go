@@ -8,7 +8,7 @@ var clientChanges = []change{
 	}},
 	// One late failure of a dial makes the SDK distrust a leader that answers.
 	{"failed-dial-counts-for-ever", "client TestWriteGoesOnAtALeaderWhoseLastDialHasFailed", `INCR gave`, edits{
-		{"client/topology.go", `n.reached = true`, ``},
+		{"client/topology_leader.go", `n.reached = true`, ``},
 	}},
 	// A node that lacks a leader keeps each renewal for long, and the holder runs out of time.
 	{"lost-node-keeps-holders", "internal/server TestHolderThatComesBackToAFailingNodeIsSentAwayAtOnce", `the second renewal`, edits{
@@ -20,11 +20,11 @@ var clientChanges = []change{
 	}},
 	// The SDK waits at a dead leader, because it puts off the dial to the next one.
 	{"next-leader-stays-down", "client TestWriteGoesOnAtALeaderThatWasLongDown", `INCR gave`, edits{
-		{"client/topology.go", `v.term > t.term && now.Before(next.downUntil)`, `false`},
+		{"client/topology_leader.go", `v.term > t.term && now.Before(next.downUntil)`, `false`},
 	}},
 	// All spare renewals of the SDK go to a deposed leader that still answers.
 	{"spares-go-to-one-node", "client TestRenewalLeavesADeposedLeaderForAFollower", `the lock is lost`, edits{
-		{"client/topology.go", `if w.spare {`, `if false {`},
+		{"client/topology_pick.go", `if w.spare {`, `if false {`},
 	}},
 	// The watches of a stream stay at a cut-off node for one that was canceled long ago.
 	{"stream-stays-for-a-canceled-watch", "internal/server TestWatchesStayAtACutOffNodeOnlyWhileOneOfThemWouldRepeat", `the stream has stayed`, edits{
@@ -46,7 +46,7 @@ var clientChanges = []change{
 	}},
 	// All spare renewals of the SDK go to a node that refuses at once.
 	{"spares-stay-with-a-refusal", "client TestRenewalLeavesANodeThatRefusesAtOnce", `the lock is lost`, edits{
-		{"client/topology.go", ` + o.tried[n]`, ``},
+		{"client/topology_pick.go", ` + o.tried[n]`, ``},
 	}},
 	// A deposed leader renews for a client that has long left, and so shortens an acknowledged lock.
 	{"renewal-outlives-its-client", "internal/server TestRenewalWhoseClientHasLeftIsNotPassedOn", `a rival got`, edits{
