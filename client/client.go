@@ -193,7 +193,8 @@ func (o *Options) readAddrs() error {
 	var addrs []string
 	var database int
 	for _, addr := range o.Addrs {
-		if validAddr(addr) && !strings.ContainsAny(addr, "@, \n") && !strings.Contains(addr, "://") {
+		isHostPort := validAddr(addr) && !strings.ContainsAny(addr, "@, \n") && !strings.Contains(addr, "://")
+		if isHostPort {
 			addrs = append(addrs, addr) // a Dialer may understand any host
 			continue
 		}
@@ -204,14 +205,17 @@ func (o *Options) readAddrs() error {
 		if database != 0 && target.Database != 0 && target.Database != database {
 			return fmt.Errorf("client: Addrs name the databases %d and %d", database, target.Database)
 		}
-		addrs, database = append(addrs, target.Addrs...), cmp.Or(database, target.Database)
+		addrs = append(addrs, target.Addrs...)
+		database = cmp.Or(database, target.Database)
 		user, password := target.Login(o.Username, input.Password{Text: o.Password})
 		o.Username, o.Password = cmp.Or(o.Username, user), cmp.Or(o.Password, password.Text)
 		if target.TLS && o.TLS == nil {
 			o.TLS = &tls.Config{MinVersion: tls.VersionTLS12}
 		}
 	}
-	if o.Addrs, o.Database = addrs, cmp.Or(o.Database, database); o.Database < 0 || o.Database >= input.Databases {
+	o.Addrs = addrs
+	o.Database = cmp.Or(o.Database, database)
+	if o.Database < 0 || o.Database >= input.Databases {
 		return fmt.Errorf("client: there is no Database %d, only 0 to %d", o.Database, input.Databases-1)
 	}
 	return nil
@@ -227,7 +231,7 @@ type Client struct {
 type settings struct {
 	retryUnknown bool
 	reach        reach
-	stale        *StaleOption // nil: linearizable
+	stale        *StaleOption // If it is nil, reads are linearizable.
 }
 
 // apply applies the settings to requests that are sent together.
@@ -235,7 +239,7 @@ func (s *settings) apply(requests []request) {
 	stale := s.stale != nil && !slices.ContainsFunc(requests, request.writes) // a read after a write must see that write
 	for i := range requests {
 		r := &requests[i]
-		r.repeatable = r.repeatable || s.retryUnknown && r.onlySets()
+		r.repeatable = r.repeatable || (s.retryUnknown && r.onlySets())
 		if s.reach != toLeader && r.aboutData() {
 			r.reach = s.reach
 		}
@@ -251,7 +255,7 @@ type core struct {
 	nodes *topology
 	stats counters
 
-	pinned bool // it serves one Conn, and has no topology
+	pinned bool // The core serves one Conn, and has no topology.
 
 	receipts receipts
 	pops     popGroup
@@ -260,11 +264,11 @@ type core struct {
 
 	fallback atomic.Bool // Options.FallbackPassword has worked last, and is tried first
 
-	timers    sync.Pool // of *time.Timer
+	timers    sync.Pool // It holds the stopped timers of operations.
 	suspicion time.Duration
 
-	mu      sync.Mutex      // must be held to call running.Go or cancel
-	ctx     context.Context // ends with Close
+	mu      sync.Mutex      // It must be held to call running.Go or cancel.
+	ctx     context.Context // It ends with Close.
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 }

@@ -28,7 +28,8 @@ func (c *Client) HGetAll(ctx context.Context, key string) (map[string][]byte, er
 	for name, value := range answer {
 		field, isText := name.(string)
 		bytes, isBytes := value.([]byte)
-		fields[field], ok = bytes, ok && isText && isBytes
+		fields[field] = bytes
+		ok = ok && isText && isBytes
 	}
 	return parsed(fields, ok, result)
 }
@@ -292,7 +293,8 @@ func (r Result) scored() ([]Scored, error) {
 	for _, item := range items {
 		member, isBytes := itemAt(item, 0).([]byte)
 		score, isScore := itemAt(item, 1).(float64)
-		members, ok = append(members, Scored{string(member), score}), ok && isBytes && isScore
+		members = append(members, Scored{string(member), score})
+		ok = ok && isBytes && isScore
 	}
 	return parsed(members, ok, r)
 }

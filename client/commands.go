@@ -31,7 +31,8 @@ func (c *Client) GetRevision(ctx context.Context, key string) (value []byte, rev
 		return nil, 0, result.Err
 	}
 	if pair, ok := result.Value.([]any); ok && len(pair) == 2 {
-		if revision, ok = pair[1].(int64); ok {
+		revision, ok = pair[1].(int64)
+		if ok {
 			value, err = Result{Value: pair[0]}.Bytes()
 			return value, revision, err
 		}
@@ -310,7 +311,8 @@ func (c *Client) scanPage(ctx context.Context, cursor, match string) (keys [][]b
 	if page, ok := result.Value.([]any); ok && len(page) == 2 {
 		position, wrong := Result{Value: page[0]}.Bytes()
 		list, _ := page[1].([]any)
-		if keys, err = (Result{Value: page[1]}).values(len(list)); err == nil && wrong == nil {
+		keys, err = (Result{Value: page[1]}).values(len(list))
+		if err == nil && wrong == nil {
 			return keys, string(position), nil
 		}
 	}
@@ -326,7 +328,8 @@ func (c *Client) Time(ctx context.Context) (time.Time, error) {
 	}
 	seconds, err := strconv.ParseInt(string(parts[0]), 10, 64)
 	micros, wrong := strconv.ParseInt(string(parts[1]), 10, 64)
-	if err = errors.Join(err, wrong); err != nil {
+	err = errors.Join(err, wrong)
+	if err != nil {
 		return time.Time{}, fmt.Errorf("client: unexpected answer to TIME: %w", err)
 	}
 	return time.Unix(seconds, micros*1000), nil
@@ -384,7 +387,8 @@ func (c *Client) all(ctx context.Context, requests []request) (results []Result,
 		if requests[i].stale != "" {
 			r = c.settings.stale.unwrap(&requests[i], r)
 		}
-		if results[i] = r; first == nil {
+		results[i] = r
+		if first == nil {
 			first = r.Err
 		}
 	}

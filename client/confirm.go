@@ -52,7 +52,8 @@ func (o *operation) confirmJobs(requests []request, outcomes []outcome) {
 	if taken == nil {
 		return
 	}
-	c, written := o.core, make(chan struct{})
+	c := o.core
+	written := make(chan struct{})
 	c.pops.running.Go(func() { // the pop is still in the group, so Close waits for this too
 		noteWritten := sync.OnceFunc(func() { close(written) })
 		defer noteWritten()
@@ -66,7 +67,8 @@ func (o *operation) confirmJobs(requests []request, outcomes []outcome) {
 
 // mayHideJob reports whether a pop may have taken a job that is not in this outcome.
 func (o outcome) mayHideJob() bool {
-	return o.fate == unknown || o.fate == refused && strings.HasPrefix(o.err.Error(), "ERR executed")
+	replyTooLong := o.fate == refused && strings.HasPrefix(o.err.Error(), "ERR executed")
+	return o.fate == unknown || replyTooLong
 }
 
 // confirm settles the next number of each slot, and releases the slots. If it fails, the jobs return.

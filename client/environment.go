@@ -35,7 +35,8 @@ func FromEnvironment() (Options, error) {
 	}
 	var passwordFile, ca, cert, key string
 	for name, path := range map[string]*string{"PASSWORD_FILE": &passwordFile, "TLS_CA": &ca, "TLS_CERT": &cert, "TLS_KEY": &key} {
-		if *path, err = input.Path(get(name)); err != nil {
+		*path, err = input.Path(get(name))
+		if err != nil {
 			return Options{}, fmt.Errorf("RAFTCASK_%s: %w", name, err)
 		}
 	}
@@ -53,8 +54,10 @@ func FromEnvironment() (Options, error) {
 	if err != nil {
 		return Options{}, fmt.Errorf("RAFTCASK_TLS: %w", err)
 	}
-	if secure || target.TLS || ca != "" || cert != "" {
-		if o.TLS, err = LoadTLS(ca, cert, key); err != nil {
+	usesTLS := secure || target.TLS || ca != "" || cert != ""
+	if usesTLS {
+		o.TLS, err = LoadTLS(ca, cert, key)
+		if err != nil {
 			return Options{}, err
 		}
 	}

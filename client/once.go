@@ -11,6 +11,9 @@ import (
 	"time"
 )
 
+// If the answer to a write is lost, a second try could apply the write twice. Tickets prevent that.
+// A ticket is a slot and a number. One request has a slot at a time, and a slot's number only rises.
+//
 // Each try of a write goes inside ONCE, with a slot of its own and that slot's next number. The
 // cluster keeps the reply under the slot. If the answer is lost, the client settles the number: it
 // gets the reply, or learns that the try was not applied and never will be.
@@ -42,8 +45,8 @@ func (s *slot) settlement() request {
 
 // receipts has the slots of a Client.
 type receipts struct {
-	offered    atomic.Bool               // the cluster has reached the feature level of ONCE
-	plainUntil atomic.Pointer[time.Time] // nil unless the cluster has refused a receipt
+	offered    atomic.Bool               // The cluster has reached the feature level of ONCE.
+	plainUntil atomic.Pointer[time.Time] // It is nil unless the cluster has refused a receipt.
 
 	mu   sync.Mutex
 	idle []*slot
@@ -59,7 +62,7 @@ func (rs *receipts) stamp(requests []request) {
 	usable := rs.usable()
 	for i := range requests {
 		r := &requests[i]
-		if !usable || r.read || r.repeatable || r.plain || !r.quick && nodeCommands[r.name] {
+		if !usable || !r.wantsReceipt() {
 			rs.release(requests[i : i+1])
 			continue
 		}
@@ -70,6 +73,14 @@ func (rs *receipts) stamp(requests []request) {
 			r.slot.number++
 		}
 	}
+}
+
+// wantsReceipt reports whether r is a write that needs a receipt, and can have one.
+func (r *request) wantsReceipt() bool {
+	if r.read || r.repeatable || r.plain {
+		return false
+	}
+	return r.quick || !nodeCommands[r.name]
 }
 
 func (rs *receipts) usable() bool {
@@ -125,7 +136,8 @@ func (rs *receipts) noteRefusal(r *request, o *outcome) {
 	if !strings.HasPrefix(text, noReceipt) && !strings.HasPrefix(text, noLevel) {
 		return
 	}
-	o.fate, r.plain = notApplied, true
+	o.fate = notApplied
+	r.plain = true
 	if !strings.HasSuffix(text, notOnData) {
 		rs.plainUntil.Store(new(time.Now().Add(plainTime)))
 	}
@@ -181,17 +193,21 @@ func (o *operation) settle(requests []request, outcomes []outcome, sent time.Tim
 			return err
 		}
 		e.attempts++
-		queries, answers := make([]request, len(open)), make([]outcome, len(open))
+		queries := make([]request, len(open))
+		answers := make([]outcome, len(open))
 		for j, i := range open {
 			queries[j] = requests[i].slot.settlement()
 		}
 		o.try(queries, answers, &e)
-		if max(time.Since(sent), time.Now().Round(0).Sub(sent)) > trustTime { // only the wall clock counts a suspension
+		// Only the wall clock counts the time for which this machine was suspended.
+		age := max(time.Since(sent), time.Now().Round(0).Sub(sent))
+		if age > trustTime {
 			return nil
 		}
 		left := open[:0]
 		for j, i := range open {
-			if !outcomes[i].learn(&answers[j]) {
+			final := outcomes[i].learn(&answers[j])
+			if !final {
 				left = append(left, i)
 			}
 		}

@@ -31,8 +31,8 @@ type outflow struct {
 	gate  *flow.Gate
 	began time.Time
 
-	took       atomic.Int64 // in ns, by the last write that was answered
-	answeredAt atomic.Int64 // in ns since began
+	took       atomic.Int64 // The last write that was answered took this many nanoseconds.
+	answeredAt atomic.Int64 // Its answer came this many nanoseconds after began.
 }
 
 func newOutflow() *outflow { return &outflow{gate: flow.NewGate(mostFlightBytes), began: time.Now()} }
@@ -65,7 +65,7 @@ func (c *core) outflowFor(w way) *outflow {
 type flight struct {
 	outflow *outflow
 	pass    *flow.Pass
-	delay   time.Duration // see outflow.delay
+	delay   time.Duration // It is what outflow.delay returned for this try.
 }
 
 // awaitRoom waits until requests may be sent. It gives up while the rest of the operation's time
@@ -81,7 +81,8 @@ func (o *operation) awaitRoom(w way) (flight, error) {
 		f.delay = max(f.delay, o.core.largeWrites.delay())
 		return f, nil
 	}
-	if w.large() && o.overdue > 0 && o.settleAt().IsZero() {
+	lateAgain := w.large() && o.overdue > 0
+	if lateAgain && o.settleAt().IsZero() {
 		return f, o.giveUp() // this try would be late too, and leave no time to ask for its outcome
 	}
 	if o.queuedAt.IsZero() {

@@ -96,8 +96,9 @@ func (c *Conn) Pushed() bool { return c.pushed }
 func (c *Conn) until(ctx context.Context, transfer func() error) error {
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 	err := transfer()
+	inTime := stop()
 	switch {
-	case !stop():
+	case !inTime:
 		err = context.Cause(ctx)
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		err = fmt.Errorf("%w: %w", errHungUp, err)

@@ -1,5 +1,11 @@
 package client
 
+// A watch must miss no change when its node fails. So its position is a cursor that the client
+// keeps and that any node understands. A poll moves the cursor only when it returns the events.
+//
+// Each poll sends CHANGES on the watch's own connection. After a failure it tries the other nodes,
+// also if the cursor is too old, because another node may have a longer log.
+
 import (
 	"context"
 	"errors"
@@ -24,18 +30,19 @@ type watch struct {
 	client             *Client
 	keys, prefixes     []string
 	existing, noValues bool
-	cursor             Cursor // "": now
-	brief              bool   // see briefBlock
+	cursor             Cursor // If it is empty, the watch begins now.
+	brief              bool   // A poll blocks only for briefBlock.
 
-	conn     *conn            // serves this watch alone; nil if there is none
-	failed   map[string]error // why each node has failed, since the last answer or the last round
-	answered bool             // a node has answered, so the watch no longer gives up
-	lasts    bool             // it is no mere List, so it is enough that the Client has met its cluster
+	conn     *conn            // It serves this watch alone, and may be nil.
+	failed   map[string]error // It says why each node has failed since the last answer or round.
+	answered bool             // A node has answered, so the watch no longer gives up.
+	lasts    bool             // It is a Watch, which outlasts outages once the Client has met a node.
 }
 
 // poll returns the next events, and moves the cursor. It asks the nodes in turn.
 func (w *watch) poll(ctx context.Context, block bool) ([]Event, error) {
-	r, began := w.request(block), time.Now()
+	r := w.request(block)
+	began := time.Now()
 	observer := w.client.core.begin(ctx, []request{r})
 	var e effort
 	last := outcome{err: errHungUp}
@@ -44,17 +51,20 @@ func (w *watch) poll(ctx context.Context, block bool) ([]Event, error) {
 		switch _, limited := ctx.Deadline(); {
 		case limited:
 		case w.persists():
-			o.deadline, o.expired = time.Now().Add(time.Hour), nil // the connection notices a node that hangs
+			o.deadline = time.Now().Add(time.Hour) // the connection notices a node that hangs
+			o.expired = nil
 		default:
 			o.deadline = began.Add(w.client.opts.Timeout)
 		}
-		if e.ended = o.again(e.attempts); e.ended == nil {
+		e.ended = o.again(e.attempts)
+		if e.ended == nil {
 			now := w.try(&o, r, &e)
 			now.follow(&last, false)
 			last = now
 		}
 		o.end()
-		over = e.ended != nil || last.fate == answered || last.fate == refused || !w.persists() && w.client.nodes.useless()
+		final := e.ended != nil || last.fate == answered || last.fate == refused
+		over = final || (!w.persists() && w.client.nodes.useless())
 	}
 	e.elapsed = time.Since(began)
 	events, err := w.conclude(&r, &last, &e)
@@ -65,7 +75,7 @@ func (w *watch) poll(ctx context.Context, block bool) ([]Event, error) {
 // persists reports whether the watch outlasts an outage.
 func (w *watch) persists() bool { return w.outlasts() && !w.brief }
 
-func (w *watch) outlasts() bool { return w.answered || w.lasts && w.client.nodes.hasMet() }
+func (w *watch) outlasts() bool { return w.answered || (w.lasts && w.client.nodes.hasMet()) }
 
 func (w *watch) request(block bool) request {
 	r := newRequest("CHANGES")
@@ -97,20 +107,25 @@ func (w *watch) try(o *operation, r request, e *effort) outcome {
 	if w.conn == nil {
 		n, err := w.pickNode(o)
 		if err == nil {
-			if w.conn, err = t.connectionFor(o, n); err != nil {
+			w.conn, err = t.connectionFor(o, n)
+			if err != nil {
 				err = n.because(err)
 				w.failed[n.addr] = err
 			}
 		}
 		if login, ok := errors.AsType[loginError](err); ok && n == nil {
 			return outcome{fate: refused, err: login.errorReply}
-		} else if errors.Is(err, ErrTooOld) || errors.Is(err, ErrOtherCluster) && n == nil && w.outlasts() {
+		}
+		clusterReplaced := errors.Is(err, ErrOtherCluster) && n == nil && w.outlasts()
+		if errors.Is(err, ErrTooOld) || clusterReplaced {
 			return outcome{fate: refused, err: err}
-		} else if err != nil {
+		}
+		if err != nil {
 			return outcome{fate: notApplied, err: err}
 		}
 	}
-	n, got := w.conn.node, make([]outcome, 1)
+	n := w.conn.node
+	got := make([]outcome, 1)
 	e.node = n.addr
 	err := o.exchange(w.conn, []request{r}, got, limits{})
 	t.report(n, got)
@@ -159,7 +174,8 @@ func (w *watch) pickNode(o *operation) (*node, error) {
 // count towards Options.PoolSize.
 func (t *topology) connectionFor(o *operation, n *node) (*conn, error) {
 	for {
-		if c := t.takeIdle(n); c != nil {
+		c := t.takeIdle(n)
+		if c != nil {
 			return c, nil
 		}
 		if err := t.dialFor(o, n); err != nil {
@@ -204,7 +220,8 @@ func (w *watch) conclude(r *request, last *outcome, e *effort) ([]Event, error) 
 	if !ok {
 		return nil, fmt.Errorf("client: unexpected answer to CHANGES: %.100v", result.Value)
 	}
-	w.cursor, w.answered = cursor, true
+	w.cursor = cursor
+	w.answered = true
 	return events, nil
 }
 

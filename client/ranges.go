@@ -82,7 +82,8 @@ func parsePage(answer any) (page Page, ok bool) {
 		key, noKey := Result{Value: fields[0]}.Bytes()
 		value, noValue := Result{Value: fields[1]}.Bytes()
 		revision, isNumber := fields[2].(int64)
-		if noKey != nil || noValue != nil && !errors.Is(noValue, ErrNotFound) || !isNumber {
+		badValue := noValue != nil && !errors.Is(noValue, ErrNotFound)
+		if noKey != nil || badValue || !isNumber {
 			return page, false
 		}
 		page.Entries = append(page.Entries, Entry{string(key), value, revision})
@@ -124,7 +125,8 @@ func (c *Client) DeletePrefix(ctx context.Context, prefix string, limit int) (in
 			r.args = append(r.args, "LIMIT", strconv.Itoa(next))
 		}
 		n, err := c.one(ctx, r).Int()
-		switch deleted += n; {
+		deleted += n
+		switch {
 		case err != nil && next == 0 && strings.Contains(err.Error(), " of keys, have this prefix"):
 			next = stepKeys
 		case err != nil && deleted > 0: // not %w, because the error may say that nothing was applied

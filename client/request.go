@@ -15,12 +15,12 @@ import (
 type request struct {
 	name       string
 	args       []string
-	stale      string // how old the answer may be, as an argument of RAFTCASK READ; "": not a stale read
-	repeatable bool   // a write that may be sent again after an unknown outcome
-	slot       *slot  // the request goes inside ONCE; nil if it has no receipt
-	reach      reach  // for a read
-	plain      bool   // a write that must go without a receipt
-	waits      bool   // a blocking command, whose wait is short
+	stale      string // For a stale read, it is the age limit as an argument of RAFTCASK READ.
+	repeatable bool   // The write may be sent again after an unknown outcome.
+	slot       *slot  // Unless it is nil, the request goes inside ONCE.
+	reach      reach  // It says which node should get a read.
+	plain      bool   // The write must go without a receipt.
+	waits      bool   // The command blocks, but only for a short time.
 	delivered  bool   // Its last try was a pop of a list at a node with --redeliver.
 	confirms   bool   // It confirms a job.
 	renewal    renewal.Kind
@@ -29,8 +29,10 @@ type request struct {
 
 // asRenewal returns the request as a renewal, if ctx says that it is one.
 func (r request) asRenewal(ctx context.Context) request {
-	if r.renewal = renewal.KindOf(ctx); r.renewal != renewal.None {
-		r.repeatable, r.quick = true, r.renewal == renewal.First
+	r.renewal = renewal.KindOf(ctx)
+	if r.renewal != renewal.None {
+		r.repeatable = true
+		r.quick = r.renewal == renewal.First
 	}
 	return r
 }
@@ -39,14 +41,15 @@ func (r request) writes() bool { return !r.read }
 
 // needsAnswer reports whether the outcome of r could not be found out without its answer.
 func (r request) needsAnswer() bool {
-	return !r.read && r.slot == nil && (r.name != "ONCE" || !r.plain)
+	settles := r.name == "ONCE" && r.plain
+	return !r.read && r.slot == nil && !settles
 }
 
 // kind says how a command may be treated. The zero value, a write that may take long, is safe for
 // any command.
 type kind struct {
-	read  bool // it changes nothing, so it may be sent again
-	quick bool // it takes a node little time, so it shares a connection with other calls
+	read  bool // The command changes nothing, so it may be sent again.
+	quick bool // The command takes a node little time, so it shares a connection with other calls.
 }
 
 // newRequest makes a request. The kind follows from the name.
@@ -99,7 +102,8 @@ func (r *request) describe() string {
 // key returns the first argument, or the first key of a script or function.
 func (r *request) key() string {
 	args := r.args
-	if (strings.HasPrefix(r.name, "EVAL") || strings.HasPrefix(r.name, "FCALL")) && len(args) > 2 {
+	isScript := strings.HasPrefix(r.name, "EVAL") || strings.HasPrefix(r.name, "FCALL")
+	if isScript && len(args) > 2 {
 		args = args[2:]
 	}
 	if len(args) == 0 {

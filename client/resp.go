@@ -144,7 +144,8 @@ func readBulk(r *bufio.Reader, kind byte, text []byte) (any, error) {
 		if _, err := io.ReadFull(r, value[read:]); err != nil {
 			return nil, err
 		}
-		if read = len(value); read == n {
+		read = len(value)
+		if read == n {
 			break
 		}
 		more := min(n-read, read)

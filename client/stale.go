@@ -56,7 +56,8 @@ func (o *StaleOption) unwrap(r *request, result Result) Result {
 	}
 	pair, ok := result.Value.([]any)
 	var age int64
-	if ok = ok && len(pair) == 2; ok {
+	ok = ok && len(pair) == 2
+	if ok {
 		age, ok = pair[0].(int64)
 	}
 	if !ok {

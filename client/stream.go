@@ -70,7 +70,8 @@ func (c *Client) Consume(ctx context.Context, key string, o ConsumeOptions, hand
 		o.Consumer = cmp.Or(host, "consumer")
 	}
 	s := consumer{ConsumeOptions: o, client: &Client{core: c.core}, key: key, handle: handle, searchFrom: "-"}
-	s.client.settings, s.client.settings.stale = c.settings, nil
+	s.client.settings = c.settings
+	s.client.settings.stale = nil
 	for ctx.Err() == nil {
 		err := s.step(ctx)
 		if refusedWith(err, "NOGROUP") {
@@ -96,8 +97,9 @@ func refusedWith(err error, code string) bool {
 
 // passes reports whether an error may go away by itself.
 func passes(err error) bool {
-	return (errors.Is(err, ErrUnavailable) || errors.Is(err, ErrNotApplied) || errors.Is(err, ErrOutcomeUnknown)) &&
-		!errors.Is(err, ErrClosed) && !errors.Is(err, ErrOtherCluster) && !isTLS(err)
+	outage := errors.Is(err, ErrUnavailable) || errors.Is(err, ErrNotApplied) || errors.Is(err, ErrOutcomeUnknown)
+	lasting := errors.Is(err, ErrClosed) || errors.Is(err, ErrOtherCluster) || isTLS(err)
+	return outage && !lasting
 }
 
 // consumer is one call of Consume. It needs no answer to arrive: an entry that the cluster has
@@ -108,8 +110,8 @@ type consumer struct {
 	key    string
 	handle func(context.Context, StreamEntry) error
 
-	searchFrom string    // where the search for abandoned entries goes on
-	searchAt   time.Time // when it does
+	searchFrom string    // The search for abandoned entries goes on at this id.
+	searchAt   time.Time // The search goes on at this time.
 }
 
 // step handles at most one abandoned entry and one new one, so that neither kind holds up the other.
@@ -121,7 +123,8 @@ func (s *consumer) step(ctx context.Context) error {
 	}
 	result := s.client.waitOnce(ctx, func(wait time.Duration) request {
 		r := newRequest("XREADGROUP", "GROUP", s.Group, s.Consumer, "COUNT", "1")
-		if wait = min(wait, time.Until(s.searchAt)); wait > 0 {
+		wait = min(wait, time.Until(s.searchAt))
+		if wait > 0 {
 			r.args = append(r.args, "BLOCK", number(max(wait.Milliseconds(), 1)))
 		}
 		r.args = append(r.args, "STREAMS", s.key, ">")
@@ -143,7 +146,8 @@ func (s *consumer) claim(ctx context.Context) error {
 	pending := itemAt(found.Value, 0)
 	id, ok := itemAt(pending, 0).([]byte)
 	if !ok {
-		s.searchFrom, s.searchAt = "-", time.Now().Add(s.ClaimAfter/4)
+		s.searchFrom = "-"
+		s.searchAt = time.Now().Add(s.ClaimAfter / 4)
 		return nil
 	}
 	s.searchFrom = "(" + string(id) // an entry that fails again and again must not hide the later ones
@@ -163,12 +167,17 @@ func (s *consumer) process(ctx context.Context, answer Result, deliveries int64)
 	for ; len(fields) >= 2; fields = fields[2:] {
 		entry.Fields[string(fields[0])] = fields[1]
 	}
-	if entry, err = parsed(entry, ok && err == nil, answer); err != nil {
+	entry, err = parsed(entry, ok && err == nil, answer)
+	if err != nil {
 		return err
 	}
 	regardless := context.WithoutCancel(ctx)
+	handled := false
+	if ctx.Err() == nil {
+		handled = s.keepWhileHandled(ctx, entry) == nil
+	}
 	switch {
-	case ctx.Err() == nil && s.keepWhileHandled(ctx, entry) == nil:
+	case handled:
 		ack := newRequest("XACK", s.key, s.Group, entry.ID)
 		ack.repeatable = true
 		return s.client.one(regardless, ack).Err

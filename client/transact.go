@@ -1,5 +1,10 @@
 package client
 
+// WATCH and MULTI belong to one connection, so a transaction cannot go on at another node. Each try
+// therefore borrows a connection and runs the caller's function from the start. Only EXEC changes
+// data, so only EXEC has a ticket. A transaction that writes begins again only if its EXEC was
+// certainly not applied.
+
 import (
 	"context"
 	"errors"
@@ -43,7 +48,8 @@ func (o *operation) transact(fn func(*Snapshot, *Batch) error, e *effort) ([]Res
 			over = o.again(e.attempts)
 		}
 		if over != nil {
-			if e.ended = over; vain != nil && !errors.Is(vain, over) {
+			e.ended = over
+			if vain != nil && !errors.Is(vain, over) {
 				e.ended = fmt.Errorf("%w (%w)", vain, over)
 			}
 			return nil, e.ended
@@ -54,7 +60,8 @@ func (o *operation) transact(fn func(*Snapshot, *Batch) error, e *effort) ([]Res
 		if s.conn != nil {
 			e.node = s.conn.node.addr
 		}
-		if vain = s.vain; vain == nil {
+		vain = s.vain
+		if vain == nil {
 			return results, err
 		}
 		if login, refused := errors.AsType[loginError](vain); refused {
@@ -71,10 +78,10 @@ func (o *operation) transact(fn func(*Snapshot, *Batch) error, e *effort) ([]Res
 // after fn has returned.
 type Snapshot struct {
 	o    *operation
-	try  int   // number of the try; the first one is 1
-	conn *conn // for this transaction alone; nil until it is needed
-	open bool  // the node may still keep a WATCH or queued commands for the connection
-	vain error // why the transaction has to begin again
+	try  int   // The first try has number 1.
+	conn *conn // It serves this transaction alone, and is nil until it is needed.
+	open bool  // The node may still keep a WATCH or queued commands for the connection.
+	vain error // It says why the transaction has to begin again.
 }
 
 var errConflict = errors.New("another client wrote to a key that the transaction had read")
@@ -113,7 +120,8 @@ func (s *Snapshot) send(requests ...request) []outcome {
 		return nil
 	}
 	if s.conn == nil {
-		if s.conn, s.vain = s.o.core.nodes.lend(s.o, ownConnection); s.vain != nil {
+		s.conn, s.vain = s.o.core.nodes.lend(s.o, ownConnection)
+		if s.vain != nil {
 			return nil
 		}
 	}
@@ -121,7 +129,8 @@ func (s *Snapshot) send(requests ...request) []outcome {
 	outcomes := make([]outcome, len(requests))
 	s.vain = s.o.exchange(s.conn, requests, outcomes, limits{silence: s.conn.silenceLimitAt(s.try)})
 	for i := range outcomes {
-		if s.vain == nil && outcomes[i].fate != answered && outcomes[i].fate != refused {
+		final := outcomes[i].fate == answered || outcomes[i].fate == refused
+		if s.vain == nil && !final {
 			s.vain = outcomes[i].err
 		}
 	}
@@ -167,12 +176,15 @@ func (s *Snapshot) commit(commands []request) ([]Result, error) {
 	}
 	s.o.beginPop(commands)
 	defer s.o.endPop()
-	if s.vain = s.o.popOver(); s.vain != nil {
+	s.vain = s.o.popOver()
+	if s.vain != nil {
 		return nil, s.vain
 	}
 	requests := append(slices.Clone(commands), request{name: "EXEC"})
 	outcomes := make([]outcome, len(requests))
-	writes, last, sent := slices.ContainsFunc(commands, request.writes), requests[len(commands):], time.Now()
+	writes := slices.ContainsFunc(commands, request.writes)
+	last := requests[len(commands):]
+	sent := time.Now()
 	if writes {
 		s.o.core.receipts.stamp(last)
 		defer s.o.core.receipts.release(last)
@@ -182,7 +194,8 @@ func (s *Snapshot) commit(commands []request) ([]Result, error) {
 	s.open = err != nil || exec.fate == refused // if the user may not use EXEC, the transaction stays open
 	s.o.core.nodes.report(s.conn.node, outcomes[len(commands):])
 	s.o.core.receipts.noteRefusal(&last[0], exec)
-	if ended := s.o.settle(last, outcomes[len(commands):], sent); ended != nil && !errors.Is(exec.err, ended) {
+	ended := s.o.settle(last, outcomes[len(commands):], sent)
+	if ended != nil && !errors.Is(exec.err, ended) {
 		exec.err = fmt.Errorf("%w (%w)", exec.err, ended)
 	}
 	switch {

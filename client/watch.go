@@ -146,7 +146,11 @@ func (w *watch) next(ctx context.Context, first bool) (Changes, error) {
 		}
 	}
 	entries, err := w.list(ctx)
-	for w.outlasts() && errors.Is(err, ErrUnavailable) && !errors.Is(err, ErrOtherCluster) && w.pause(ctx) == nil {
+	for w.outlasts() && errors.Is(err, ErrUnavailable) && !errors.Is(err, ErrOtherCluster) {
+		ended := w.pause(ctx)
+		if ended != nil {
+			break
+		}
 		entries, err = w.list(ctx)
 	}
 	if err != nil {
@@ -166,7 +170,8 @@ const maxListings = 3
 func (w *watch) list(ctx context.Context) (entries []Entry, err error) {
 	for range maxListings {
 		l := listing{watch: w, entries: map[string]Entry{}, valueless: map[string]bool{}}
-		if err = l.fill(ctx); err == nil {
+		err = l.fill(ctx)
+		if err == nil {
 			for _, key := range slices.Sorted(maps.Keys(l.entries)) {
 				entries = append(entries, l.entries[key])
 			}
@@ -284,7 +289,8 @@ func (l *listing) catchUp(ctx context.Context) error {
 		}
 		l.brief = true
 		events, err := l.poll(ctx, block)
-		if l.brief = false; err != nil {
+		l.brief = false
+		if err != nil {
 			return err
 		}
 		for _, e := range events {
