@@ -41,10 +41,10 @@ func (o *operation) confirmJobs(requests []request, outcomes []outcome) {
 	for i := range requests {
 		r := &requests[i]
 		switch {
-		case !r.delivered || r.slot == nil:
+		case !r.mayNeedConfirmation():
 		case outcomes[i].mayHideJob():
 			r.slot.name = newSlotName()
-		case outcomes[i].fate == answered && outcomes[i].reply != nil:
+		case outcomes[i].hasJob():
 			taken = append(taken, request{slot: r.slot})
 			r.slot = nil
 		}
@@ -64,6 +64,11 @@ func (o *operation) confirmJobs(requests []request, outcomes []outcome) {
 	case <-time.After(confirmWriteTime):
 	}
 }
+
+func (r *request) mayNeedConfirmation() bool { return r.delivered && r.slot != nil }
+
+// hasJob reports whether the outcome of a pop has a job.
+func (o outcome) hasJob() bool { return o.fate == answered && o.reply != nil }
 
 // mayHideJob reports whether a pop may have taken a job that is not in this outcome.
 func (o outcome) mayHideJob() bool {

@@ -34,6 +34,7 @@ type call struct {
 
 	pops    bool      // The answers may have jobs.
 	began   time.Time // It is set only if the call pops.
+	held    *heldJobs // The reader shows it each answer. It may be nil.
 	written func()    // If it is not nil, the writer calls it once the requests are in the socket.
 
 	// conn.mu guards the fields below.
@@ -272,6 +273,7 @@ func (c *conn) deliver(reply any) bool {
 	call := c.flying[0]
 	if !call.left {
 		call.outcomes[call.got] = c.classify(reply)
+		call.held.note(&call.requests[call.got], &call.outcomes[call.got])
 	}
 	call.got++
 	if call.got < call.expected {

@@ -207,6 +207,7 @@ func (o *operation) settle(requests []request, outcomes []outcome, sent time.Tim
 		left := open[:0]
 		for j, i := range open {
 			final := outcomes[i].learn(&answers[j])
+			o.held.note(&requests[i], &outcomes[i])
 			if !final {
 				left = append(left, i)
 			}

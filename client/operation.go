@@ -49,8 +49,9 @@ type operation struct {
 	// settling says that the present try asks for the outcome of an earlier one.
 	settling bool
 
-	pop     *popping // It is nil unless the operation pops.
-	written func()   // If it is not nil, it is called whenever a try is written to its socket.
+	pop     *popping  // It is nil unless the operation pops.
+	held    *heldJobs // It is nil unless the operation pops and has several requests.
+	written func()    // If it is not nil, it is called whenever a try is written to its socket.
 }
 
 // operate begins an operation, which gets Options.Timeout if ctx has no deadline. Operations reuse

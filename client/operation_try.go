@@ -144,6 +144,7 @@ func (o *operation) newCall(requests []request, outcomes []outcome, l limits) *c
 		waits:        last.waits,
 		pops:         o.pop != nil && !o.settling,
 		written:      o.written,
+		held:         o.held,
 	}
 	if call.pops {
 		call.began = time.Now()

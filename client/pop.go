@@ -86,6 +86,9 @@ func (o *operation) beginPop(requests []request) {
 	detach := context.AfterFunc(group.closing, cancel)
 	o.ctx = ctx
 	o.pop.cleanup = []func(){func() { detach() }, cancel, group.running.Done}
+	if len(requests) > 1 {
+		o.holdJobs()
+	}
 }
 
 func (o *operation) endPop() {
@@ -99,6 +102,7 @@ func (o *operation) endPop() {
 	o.deadline = o.pop.before.deadline
 	o.expired = o.pop.before.expired
 	o.pop = nil
+	o.held = nil
 }
 
 // popOver returns an error if a pop must end. In its grace period, it may still settle.
@@ -158,8 +162,7 @@ func (o *operation) finishPop(c *conn, call *call, requests []request, outcomes 
 	err := call.failure(outcomes)
 	for i := range requests {
 		learned := requests[i].slot != nil && settled[i].fate != unknown
-		tookSomething := outcomes[i].fate == answered && outcomes[i].reply != nil
-		if learned && !tookSomething {
+		if learned && !outcomes[i].hasJob() {
 			outcomes[i] = settled[i]
 		}
 	}

@@ -22,7 +22,7 @@ type request struct {
 	plain      bool   // The write must go without a receipt.
 	waits      bool   // The command blocks, but only for a short time.
 	delivered  bool   // Its last try was a pop of a list at a node with --redeliver.
-	confirms   bool   // It confirms a job.
+	confirms   bool   // It confirms or renews a job.
 	renewal    renewal.Kind
 	kind
 }

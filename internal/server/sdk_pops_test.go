@@ -278,3 +278,60 @@ func TestClientConfirmsItsJobsThroughAnyNode(t *testing.T) {
 		r.wantList(2, "semaphore", "")
 	})
 }
+
+func TestJobOfABatchThatWaitsComesOnce(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, protectQueues, func(r *rack) {
+		for _, c := range []struct {
+			name         string
+			waits, secs  int
+			lost, killed bool
+		}{
+			{name: "one try", waits: 15, secs: 1},
+			{name: "several tries", waits: 1, secs: 10},
+			{name: "job from its receipt", waits: 15, secs: 1, lost: true},
+			{name: "killed worker", waits: 15, secs: 1, killed: true},
+		} {
+			r.t.Log(c.name)
+			r.leader().dial("SELECT 3", "DEL queue:a", "RPUSH queue:a payload")
+			var seen atomic.Bool
+			way := tunnel{r: r, onJob: func() bool { return seen.Swap(true) || !c.lost }}
+			db := way.sdk(3)
+			var b client.Batch
+			b.Do("LPOP", "queue:a")
+			for range c.waits {
+				b.Do("BLPOP", "queue:empty", c.secs)
+			}
+			left := ""
+			if c.killed {
+				left = "payload"
+				time.AfterFunc(3*time.Second, func() { way.down.Store(true) })
+			}
+			results, err := db.Run(r.t.Context(), &b)
+			if err != nil || results[0].Value != "payload" {
+				r.t.Errorf("the batch gives %v, %v", results, err)
+			}
+			_ = db.Close()
+			r.wantNoDeliveries()
+			r.wantList(3, "queue:a", left)
+		}
+	})
+}
+
+func TestSDKConfirmsWithOnlyTheRightToPop(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, protectQueues, func(r *rack) {
+		r.leader().dial("ACL SETUSER worker on >secret +lpop ~queue:*", "RPUSH queue:a a a")
+		for _, m := range r.roles()[:2] {
+			db, err := client.New(client.Options{Addrs: []string{m.ip.String()}, Dialer: r.client.DialContext, Username: "worker", Password: "secret"})
+			if err != nil {
+				r.t.Fatal(err)
+			}
+			r.wantPop(db, "a")
+			_ = db.Close()
+			r.wantNoDeliveries()
+		}
+		time.Sleep(jobsAreBack)
+		r.wantList(0, "queue:a", "")
+	})
+}
