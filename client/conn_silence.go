@@ -98,8 +98,8 @@ func (c *conn) watch() {
 	}
 	c.watchAfter(next)
 	c.mu.Unlock()
-	// The oldest write may be a long command, or wait for one. It must not hold up the others. So they
-	// go again on another connection, and this one takes no more.
+	// The oldest write may be a long command, or wait for one. It must not hold up the others. So
+	// they go again on another connection, and this one takes no more.
 	if suspect && !front.reads {
 		c.retire()
 	}

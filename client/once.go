@@ -12,7 +12,7 @@ import (
 )
 
 // If the answer to a write is lost, a second try could apply the write twice. Tickets prevent that.
-// A ticket is a slot and a number. One request has a slot at a time, and a slot's number only rises.
+// A ticket is a slot and a number. One request has a slot at a time, and its number only rises.
 //
 // Each try of a write goes inside ONCE, with a slot of its own and that slot's next number. The
 // cluster keeps the reply under the slot. If the answer is lost, the client settles the number: it

@@ -79,7 +79,7 @@ func (t *topology) pickLocked(o *operation, w way, begin time.Time) (*conn, erro
 		if n.reached && n.mayDial(l, now) {
 			t.connectLocked(n, l) // the other nodes serve until the connection works
 		}
-		// Just after an election, the call could otherwise go to the last leader, which may be cut off.
+		// Without this wait, the call could go to the last leader, which may be cut off.
 		dialsNewLeader := n.dialing[l] && now.Sub(t.changedAt) < stagger
 		if dialsNewLeader {
 			return nil, nil
