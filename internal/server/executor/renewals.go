@@ -1,5 +1,26 @@
 package executor
 
+// A renewal gives a lock or a lease more time (command.OnlyRenew). If it comes too late, its client
+// loses the lock. Two rules for ordinary writes would make it late on slow disks:
+//
+//   - A deposed leader waits until its own log shows the outcome of its writes. That can take
+//     longer than the lock lasts at the next leader.
+//   - The end of a try is fixed when the try begins. If the disks become slow after that, the try
+//     fails, and a short budget (wait.Budget.Short) leaves no time for another one.
+//
+// Unlike other writes, a renewal may be applied twice, or after its client was told UNKNOWN. This
+// file uses that freedom, within these invariants:
+//
+//   - Only a batch that consists of renewals is treated in this way.
+//   - Repeating ends when the client leaves. The client may have died, or may have set another time
+//     to live through another node.
+//   - A refusal never replaces UNKNOWN, because the first try may still be applied.
+//   - No try outlasts the Deadline of its budget.
+//
+// renewAsLeader lifts the first rule: it stops waiting when another node leads, and repeats the
+// renewals there. watchRenewal lifts the second: it makes the try long enough for slow disks, and
+// decides during the try how long the client waits.
+
 import (
 	"context"
 	"errors"
@@ -23,10 +44,8 @@ const (
 
 var errDeposed = errors.New("another node leads")
 
-// renewAsLeader is Try for renewals at the leader. A deposed leader learns the outcome of its writes
-// from its own log, which on a slow disk takes longer than a lock lasts. So the renewals go to the
-// next leader as soon as there is one, and may count twice. That ends when their client leaves: it
-// may have died, or have set another time to live through another node.
+// renewAsLeader is Try for renewals at the leader. If another node takes over while their outcome
+// is unknown, it repeats them there.
 func (e *Executor) renewAsLeader(ctx context.Context, calls []command.Call, budget *wait.Budget) (replies []command.Reply, taken bool) {
 	leading, end := context.WithCancelCause(ctx)
 	defer end(nil)
@@ -38,34 +57,48 @@ func (e *Executor) renewAsLeader(ctx context.Context, calls []command.Call, budg
 		}
 	}).Stop()
 	replies, taken = e.try(leading, calls, budget)
-	unknown := func(r command.Reply) bool { return r.Outcome() == command.OutcomeUnknown }
-	if !errors.Is(context.Cause(leading), errDeposed) || !slices.ContainsFunc(replies, unknown) {
-		return replies, taken
+	deposed := errors.Is(context.Cause(leading), errDeposed)
+	if deposed && slices.ContainsFunc(replies, isUnknown) {
+		return e.repeatRenewals(ctx, calls, budget, replies), true
 	}
+	return replies, taken
+}
+
+// repeatRenewals tries renewals again, until a leader answers all those that the first try has
+// replies for. If no leader does that in time, it returns the replies of the first try.
+func (e *Executor) repeatRenewals(ctx context.Context, calls []command.Call, budget *wait.Budget, replies []command.Reply) []command.Reply {
 	stop := budget.Client.Watch()
 	defer stop()
-	holdTime := budget.Spent() + wait.Election + e.remote.load.Slack() // the leader is known, so longer refusals are final
-	refused := func(r command.Reply) bool { return command.IsNotApplied(&r) }
+	// The next leader is known already, so a refusal that outlasts an election is final.
+	holdTime := budget.Spent() + wait.Election + e.remote.load.Slack()
 	budget.Retry(ctx, func() time.Duration { return holdTime }, func() bool {
 		again, _ := e.try(ctx, calls, budget)
-		if len(again) < len(replies) || slices.ContainsFunc(again, refused) { // the first try may still be applied
+		answered := len(again) >= len(replies) && !slices.ContainsFunc(again, isNotApplied)
+		if !answered {
 			return false
 		}
 		replies = again
 		return true
 	})
-	return replies, true
+	return replies
 }
 
-// watchRenewal is for a renewal with a short budget. If the disks become slow during its try, there
-// is no time for another one. So the try gets a late end, and the returned context ends when
-// Budget.Short and the slack of that moment are spent. The renewal may be applied after that, which
-// harms nobody.
+func isUnknown(r command.Reply) bool    { return r.Outcome() == command.OutcomeUnknown }
+func isNotApplied(r command.Reply) bool { return command.IsNotApplied(&r) }
+
+// watchRenewal prepares the try of a renewal with a short budget. It extends the try by
+// renewalTime, in case the disks become slow. If they don't, the client would rather ask another
+// node than wait that long. So the returned context ends when Budget.Short and the current slack
+// have passed since the renewal arrived. Its cause is command.ErrGone, which also ends the wait for
+// a write that is under way.
+//
+// The caller must call stop after the try.
 func (t *try) watchRenewal(ctx context.Context, load Load) (_ context.Context, stop func()) {
 	ctx, giveUp := context.WithCancelCause(ctx)
-	watched, stay := context.WithCancel(ctx)
+	watched, stopWatch := context.WithCancel(ctx)
 	due := t.Arrival().Add(t.Short)
-	late := time.AfterFunc(min(time.Until(t.end), wait.TryTime), func() { // its goroutine ends with watched
+	// Only a late renewal pays for a goroutine, which ends with watched.
+	late := time.AfterFunc(min(time.Until(t.end), wait.TryTime), func() {
 		for watched.Err() == nil {
 			left := time.Until(due) + load.Slack()
 			if left <= 0 {
@@ -75,7 +108,7 @@ func (t *try) watchRenewal(ctx context.Context, load Load) (_ context.Context, s
 			wait.For(watched, min(slackInterval, left))
 		}
 	})
-	t.stay = stay
+	t.stopWatch = stopWatch
 	t.end = earlier(t.end.Add(renewalTime), t.Deadline())
 	t.answerBy = t.end
 	return ctx, func() {

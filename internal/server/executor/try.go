@@ -15,29 +15,34 @@ const (
 	longestRead = 10 * time.Second
 )
 
-// try is one try of a batch. It ends after wait.TryTime, and the time that its size, slow disks,
-// distant nodes and the leader's backlog need beyond that. Only under overload does it outlast the
-// Deadline, by half of the wait.Overtime. The other half is for its outcome.
+// try has the times of one try of a batch.
 //
-// No node begins a write of a try after its end. So a client that gets UNKNOWN, which comes no
-// earlier, can read whether its write was applied.
+// A client that gets UNKNOWN must be able to read whether its write was applied. So no node begins
+// a write after the end of its try, and UNKNOWN comes no earlier. Only renewals are exempt
+// (renewals.go).
+//
+// A try lasts wait.TryTime, plus the time that its size, slow disks, distant nodes and the leader's
+// backlog need. Only under overload does it outlast the Deadline, by up to half of wait.Overtime.
+// The other half is for its outcome.
 type try struct {
 	*wait.Budget
-	began    time.Time // zero if the end is another's, and cannot be moved
+	began    time.Time // began is zero if the caller has fixed the end, which then cannot move.
 	end      time.Time
-	answerBy time.Time // until when the outcome of a write is awaited
+	answerBy time.Time // The outcome of a write is awaited until answerBy.
 	bytes    int64
-	writes   bool // the batch has writes that do not only renew
+	writes   bool // The batch has writes other than renewals.
 
-	// strict: reads must end with the try too. The first run only keeps the Deadline.
+	// strict makes reads end with the try. It is false for the first run, whose reads may last
+	// until the Deadline.
 	strict bool
-	// roomy: the group's own limits end a read before the Deadline, so it needs no context.
+	// roomy says that the group's own limits end a read before the Deadline, so that the read needs
+	// no context of its own.
 	roomy bool
-	// held, if it is not nil, is called where a read would wait for the long command with an id. The
-	// batch ends there.
+	// held, if it is not nil, is called where a read would wait for the long command with an id.
+	// The batch ends there.
 	held func(id uint64)
-	// stay, if it is not nil, keeps watchRenewal from ending the try.
-	stay func()
+	// stopWatch, if it is not nil, keeps watchRenewal from ending the try.
+	stopWatch func()
 }
 
 // beginTry returns a try that begins now.
@@ -56,7 +61,9 @@ func onlyTry(deadline time.Time) *try {
 // begin sets the times of a try of which nothing is under way. travel is how long its bytes need to
 // the leader, and waited how long the command has waited for that link.
 func (t *try) begin(load Load, travel, waited time.Duration) {
-	now, slack, queued := time.Now(), load.Slack(), travel
+	now := time.Now()
+	slack := load.Slack()
+	queued := travel
 	t.began = now
 	if now.Sub(t.Arrival()) < wait.Election { // a client that is not held must have its answer soon after
 		t.began = t.Arrival()
@@ -134,8 +141,8 @@ func (t *try) afterHold(hold wait.Hold) (goOn bool) {
 
 // beforeHold is called before the batch waits for a long command. That time does not count.
 func (t *try) beforeHold() {
-	if t.stay != nil {
-		t.stay()
+	if t.stopWatch != nil {
+		t.stopWatch()
 	}
 }
 
