@@ -1,6 +1,9 @@
 package executor
 
-// This file has what replies need that are longer than 64 MiB.
+// A reply of more than 64 MiB takes much memory, and may not fit into a message between nodes. So
+// only one read at a time builds such a reply. If it is for a follower, the leader parks the answer
+// under a random id, and the follower fetches it in parts. The commands have run by then, so a
+// failed fetch must never look like a request that was not sent.
 
 import (
 	"context"
@@ -19,14 +22,14 @@ import (
 
 // largeReplies lets one read at a time build such a reply, so that several don't refuse each other.
 type largeReplies struct {
-	bytes    int // see Config.ReplyBytes
-	building chan struct{}
-	budget   *headroom.Budget // for results of any size; may be nil
+	bytes    int              // bytes is Config.ReplyBytes.
+	building chan struct{}    // building is full while a read builds such a reply.
+	budget   *headroom.Budget // budget is for results of any size. It may be nil.
 	// inParts reports whether followers can fetch an answer that does not fit into one message.
 	inParts func() bool
 
 	mu     sync.Mutex
-	parked map[uint64]*parkedAnswer // guarded by mu
+	parked map[uint64]*parkedAnswer
 }
 
 // ReplyRoom implements txenv.Replies.
@@ -63,11 +66,14 @@ func (l *largeReplies) ReplyRoom() int { return l.bytes }
 // answerRoom returns how many bytes of replies an answer to another node may have.
 func (l *largeReplies) answerRoom(replies []command.Reply) int {
 	const room = MaxMessageBytes - roomForErrors
-	if size := repliesBytes(replies); size > room && l != nil && l.inParts() {
+	size := repliesBytes(replies)
+	if size > room && l.canPark() {
 		return size
 	}
 	return room
 }
+
+func (l *largeReplies) canPark() bool { return l != nil && l.inParts() }
 
 // parkedAnswer waits until its follower has fetched it.
 type parkedAnswer struct {
@@ -83,7 +89,8 @@ const (
 
 // park returns an answer, or if that is too long for one message, what stands for it.
 func (l *largeReplies) park(answer []byte) []byte {
-	if len(answer) <= threshold.Bytes(MaxMessageBytes-roomForErrors/2) || l == nil || !l.inParts() {
+	fits := len(answer) <= threshold.Bytes(MaxMessageBytes-roomForErrors/2)
+	if fits || !l.canPark() {
 		return answer
 	}
 	id := rand.Uint64()
@@ -106,12 +113,14 @@ func (l *largeReplies) servePart(req []byte) ([]byte, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	p := l.parked[id]
-	if f.err != nil || p == nil || from >= uint64(len(p.bytes)) {
+	hasPart := p != nil && from < uint64(len(p.bytes))
+	if f.err != nil || !hasPart {
 		return nil, errNotParked
 	}
 	rest := p.bytes[from:]
 	most := 64 * threshold.Bytes(partBytes/64) // never tiny, because each part takes a round trip
-	if p.timer.Reset(parkTime); len(rest) <= most {
+	p.timer.Reset(parkTime)
+	if len(rest) <= most {
 		p.timer.Stop()
 		delete(l.parked, id)
 	}
@@ -130,10 +139,13 @@ func (r remote) call(ctx context.Context, addr string, req []byte) ([]byte, erro
 	if f.err != nil || size >= maxParkedBytes {
 		return nil, errMalformed
 	}
-	for answer = buffer.Grow(nil, int(size)); uint64(len(answer)) < size; {
+	answer = buffer.Grow(nil, int(size))
+	for uint64(len(answer)) < size {
 		limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), RequestBudget)
 		part, err := r.peers.Call(limited, addr, transport.KindForward, r.groupID, binary.AppendUvarint(binary.AppendUvarint([]byte{askPart}, id), uint64(len(answer))))
-		if cancel(); err != nil || len(part) == 0 || errors.Is(ctx.Err(), context.Canceled) {
+		cancel()
+		failed := err != nil || len(part) == 0
+		if failed || errors.Is(ctx.Err(), context.Canceled) {
 			return nil, errNotParked // not err, which might say that the commands have not run
 		}
 		answer = append(answer, part...)

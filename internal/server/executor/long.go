@@ -1,9 +1,12 @@
 package executor
 
-// A write that takes too long in the proposer is taken back, and runs again beside it as the long
-// command (cluster/propose/long.go). A write to one of its keys is held: it is taken back too, and
-// comes again when the long command has ended. Either way nothing of the batch is under way
-// meanwhile, so the batch gets a new deadline afterwards.
+// The proposer evaluates one write at a time, so a slow one would hold up all clients. Such a write
+// is taken back, and runs again beside the proposer as the long command (cluster/propose/long.go).
+// A write to one of its keys is held: it is taken back too, and comes again when the long command
+// has ended.
+//
+// Neither kind of waiting counts against a client's budget. It is safe to move the deadline of the
+// batch afterwards, because no other write of the batch is under way.
 //
 // This file has what the leader does for that. long_follower.go has what a follower does.
 
@@ -35,12 +38,12 @@ const (
 // longCommands is what a leader knows of long commands, and of those who wait for them.
 type longCommands struct {
 	limit time.Duration
-	all   bool // see allLongVariable
+	all   bool // Every write runs as a long command (allLongVariable).
 
 	running         atomic.Pointer[longCall]
 	queued, waiting atomic.Int64
 	held            atomic.Uint64
-	waiters         waiters // those that are held
+	waiters         waiters // waiters names the clients that are held.
 	shortage        headroom.Shortage
 
 	mu        sync.Mutex
@@ -51,7 +54,7 @@ type longCommands struct {
 
 // longCall is a command on its way through ProposeLong.
 type longCall struct {
-	summary LongCommand // without the fields that change
+	summary LongCommand // summary has only the fields that never change.
 	client  atomic.Pointer[string]
 	began   time.Time
 }
@@ -62,16 +65,16 @@ func newLongCommands(scriptTime time.Duration) *longCommands {
 
 // LongCommand describes the long command that runs on this node.
 type LongCommand struct {
-	Name     string // empty if none runs
-	Client   string // its address; empty if that is not known
+	Name     string // Name is empty if none runs.
+	Client   string // Client is the client's address, or empty if that is not known.
 	Database int
-	Keys     []string // the first that it names, cut off if they are long
+	Keys     []string // Keys has the first keys that it names, cut off if they are long.
 	Running  time.Duration
 
-	Waiting int      // clients of all nodes whose writes it holds
-	Waiters []Waiter // the first of these
-	Queued  int      // further long commands
-	Held    uint64   // how often a write was held since the node's start
+	Waiting int      // Waiting counts the clients of all nodes whose writes it holds.
+	Waiters []Waiter // Waiters has the first of these clients.
+	Queued  int      // Queued counts the long commands that wait to run.
+	Held    uint64   // Held counts how often a write was held since the node's start.
 }
 
 // LongCommand returns the state of long commands. Only a leader has any.
@@ -79,9 +82,12 @@ func (e *Executor) LongCommand() (s LongCommand) {
 	l := e.local.long
 	if c := l.running.Load(); c != nil {
 		s = c.summary
-		s.Client, s.Running = *c.client.Load(), time.Since(c.began)
+		s.Client = *c.client.Load()
+		s.Running = time.Since(c.began)
 	}
-	s.Waiting, s.Queued, s.Held = int(l.waiting.Load()), int(l.queued.Load()), l.held.Load()
+	s.Waiting = int(l.waiting.Load())
+	s.Queued = int(l.queued.Load())
+	s.Held = l.held.Load()
 	s.Waiters = l.waiters.first()
 	return s
 }
@@ -117,7 +123,8 @@ func deadlineOf(ctx context.Context) func() time.Time {
 // proposeLong is Group.Propose for a run with one command, which op evaluates.
 func (l local) proposeLong(ctx context.Context, c *longCall, r *run, op Long) []error {
 	eval := op.Eval
-	op.Limit, op.Eval = l.long.limit, func(tx Tx, i int) {
+	op.Limit = l.long.limit
+	op.Eval = func(tx Tx, i int) {
 		c.began = time.Now()
 		l.long.queued.Add(-1)
 		l.long.running.Store(c)
@@ -125,7 +132,8 @@ func (l local) proposeLong(ctx context.Context, c *longCall, r *run, op Long) []
 	}
 	l.long.queued.Add(1)
 	err := l.group.ProposeLong(ctx, op)
-	if l.long.running.CompareAndSwap(c, nil); c.began.IsZero() {
+	l.long.running.CompareAndSwap(c, nil)
+	if c.began.IsZero() { // it was never evaluated
 		l.long.queued.Add(-1)
 	}
 	switch {
@@ -167,15 +175,16 @@ type ticketKey struct {
 type forwardedLong struct {
 	call     *longCall
 	deadline atomic.Pointer[time.Time]
-	timer    *time.Timer // at the deadline
+	timer    *time.Timer // timer aborts the command at the deadline.
 	cancel   context.CancelFunc
-	done     chan struct{} // closed when answer is set
+	done     chan struct{} // done is closed when answer is set.
 	answer   []byte
 }
 
 // startLong runs the only command of a message beside the proposer, and answers for now.
 func (l local) startLong(ctx context.Context, m *receivedMessage) []byte {
-	key, deadline := ticketKey{string(m.ticket.Key), m.ticket.Number}, forwardedEnd(ctx)
+	key := ticketKey{string(m.ticket.Key), m.ticket.Number}
+	deadline := forwardedEnd(ctx)
 	f := &forwardedLong{call: newLongCall(m.runs[0].calls[0], ""), done: make(chan struct{})}
 	f.deadline.Store(&deadline)
 	l.long.mu.Lock()
@@ -201,7 +210,9 @@ func (l local) serveRenew(ctx context.Context, req []byte) ([]byte, error) {
 	if fs.err != nil {
 		return nil, fs.err
 	}
-	key, deadline, client := ticketKey{string(ticket.Key), ticket.Number}, forwardedEnd(ctx), string(fs.rest)
+	key := ticketKey{string(ticket.Key), ticket.Number}
+	deadline := forwardedEnd(ctx)
+	client := string(fs.rest)
 	l.long.mu.Lock()
 	f := l.long.forwarded[key]
 	if f != nil {
@@ -227,13 +238,16 @@ func (l local) serveRenew(ctx context.Context, req []byte) ([]byte, error) {
 // serveAwait answers askAwait.
 func (l local) serveAwait(ctx context.Context, req []byte) ([]byte, error) {
 	f := fields{rest: req}
-	id, clients, who := f.number(), f.number(), f.waiters()
+	id := f.number()
+	clients := f.number()
+	who := f.waiters()
 	if f.err != nil {
 		return nil, f.err
 	}
 	ctx, cancel := context.WithTimeout(ctx, pollTime)
 	defer cancel()
-	if l.awaitLong(ctx, id, int64(uint32(clients)), who...) {
+	ended := l.awaitLong(ctx, id, int64(uint32(clients)), who...)
+	if ended {
 		return []byte{statusDone}, nil
 	}
 	return []byte{statusRunning}, nil

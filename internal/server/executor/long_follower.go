@@ -42,7 +42,7 @@ func (f *forwarder) renew(t *message) (answer []byte, err error) {
 
 // endRequest asks the leader for the end of one long command, for all clients that it holds.
 type endRequest struct {
-	clients  int // the forwarder's mu guards it
+	clients  int // The forwarder's mu guards clients.
 	waiters  waiters
 	answered chan struct{}
 }

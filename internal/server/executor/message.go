@@ -72,7 +72,10 @@ type fields struct {
 	err  error
 }
 
-func (f *fields) fail() { f.rest, f.err = nil, errMalformed }
+func (f *fields) fail() {
+	f.rest = nil
+	f.err = errMalformed
+}
 
 func (f *fields) number() uint64 {
 	v, n := binary.Uvarint(f.rest)
@@ -143,14 +146,18 @@ func join[T any](dst []byte, parts [][]T) (_ []byte, all []T) {
 }
 
 func encodeWrites(kind byte, t receipt.Ticket, batches [][]command.Call, bytes int) []byte {
-	req, calls := join(appendTicket(append(make([]byte, 0, bytes+16*len(batches)+64), kind), t), batches)
+	req := make([]byte, 0, bytes+16*len(batches)+64)
+	req = append(req, kind)
+	req = appendTicket(req, t)
+	req, calls := join(req, batches)
 	return command.AppendCalls(req, calls)
 }
 
 // parseWrites reads what follows askWrites.
 func parseWrites(req []byte) (receipt.Ticket, [][]command.Call, error) {
 	f := fields{rest: req}
-	t, counts := f.ticket(), f.counts()
+	t := f.ticket()
+	counts := f.counts()
 	if f.err != nil {
 		return t, nil, f.err
 	}

@@ -48,7 +48,7 @@ type classHistory struct {
 
 type keyHistory struct {
 	hash uint64
-	idle int // dry runs of other keys since this one was used
+	idle int // idle counts the dry runs of other keys since this one was used.
 	streak
 }
 
@@ -69,10 +69,10 @@ func (s *streak) note(missed bool, now time.Duration) {
 
 // footprint is what is known of a command's reads before it runs.
 type footprint struct {
-	class, key uint64 // hashes
+	class, key uint64 // These are the results of classOf and keyOf.
 	script     bool
-	uncached   bool // a key that it names may have to come from the disk
-	indirect   bool // it may read records that it does not name
+	uncached   bool // A key that it names may have to come from the disk.
+	indirect   bool // It may read records that it does not name.
 }
 
 // hashOf has no seed, so the same commands share a slot in every run.
@@ -95,7 +95,8 @@ func keyOf(call *command.Call, class uint64) uint64 {
 }
 
 func footprintOf(disk txenv.ReadDisk, call *command.Call) footprint {
-	spec, class := call.Spec, classOf(call)
+	spec := call.Spec
+	class := classOf(call)
 	f := footprint{class: class, key: keyOf(call, class), script: spec.Script, indirect: !namesItsKeys(spec) || spec.Is(command.Walks)}
 	for i := range spec.KeysOf(call.Args) {
 		key := keyspace.InDatabase(call.DB, call.Args[i])
@@ -117,7 +118,9 @@ func (h *missHistory) mayMiss(f footprint) bool {
 	now := time.Since(h.began)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	switch class, key := &h.classes[f.class%missSlots], &h.keys[f.key%missSlots]; {
+	class := &h.classes[f.class%missSlots]
+	key := &h.keys[f.key%missSlots]
+	switch {
 	case now < class.penaltyEnd:
 		return true
 	case f.uncached:

@@ -22,7 +22,7 @@ const (
 // SDK, and no message says that it is one. So the leader recognizes a write by its look. A mistake
 // only lets another write go earlier. The zero value is empty.
 type places struct {
-	any atomic.Bool // arrivals is not empty
+	any atomic.Bool // any says, without the lock, that arrivals is not empty.
 
 	mu       sync.Mutex
 	arrivals map[look]time.Time
@@ -32,7 +32,7 @@ type places struct {
 // look is what two tries of a write have in common.
 type look struct {
 	name  string
-	key   string // the first one, cut off if it is long
+	key   string // key is the first key, cut off if it is long.
 	bytes int
 }
 
@@ -40,7 +40,7 @@ func lookOf(call command.Call) look {
 	return look{name: call.Spec.Name, key: newWaiter("", call).Key, bytes: callBytes(call)}
 }
 
-// keep notes when a write has first arrived, if its reply says that its turn has not come.
+// keep notes when a write has first arrived, if its reply says that it has waited in vain.
 func (p *places) keep(call command.Call, reply *command.Reply, arrived time.Time) {
 	if reply.Cause() != command.CauseSlow {
 		return
@@ -61,7 +61,8 @@ func (p *places) resume(ctx context.Context, call command.Call) context.Context 
 	if !p.any.Load() {
 		return ctx
 	}
-	l, now := lookOf(call), time.Now()
+	l := lookOf(call)
+	now := time.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if now.Sub(p.added) > placeTime {

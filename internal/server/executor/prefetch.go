@@ -33,7 +33,7 @@ const (
 
 // dryRuns is what the dry runs of a node share.
 type dryRuns struct {
-	disk func() txenv.ReadDisk // returns nil for the Group of another program
+	disk func() txenv.ReadDisk // disk returns nil for the Group of another program.
 	// Renewals have places of their own, so that they wait for no other dry run.
 	ordinary, renewals semaphores
 	misses             missHistory
@@ -79,7 +79,8 @@ func (l local) prefetchWrites(ctx context.Context, deadline time.Time, runs []ru
 	var parts, doubtful []command.Call
 	var footprints []footprint
 	for k := range runs {
-		r, uncached := &runs[k], 0
+		r := &runs[k]
+		uncached := 0
 		for i := range r.calls {
 			parts = appendParts(parts[:0], r.calls[i:i+1])
 			for j := range parts {
@@ -92,7 +93,8 @@ func (l local) prefetchWrites(ctx context.Context, deadline time.Time, runs []ru
 				}
 				switch {
 				case history.mayMiss(f):
-					doubtful, footprints = append(doubtful, parts[j]), append(footprints, f)
+					doubtful = append(doubtful, parts[j])
+					footprints = append(footprints, f)
 				case f.indirect:
 					r.presumeWarm(i)
 				}
@@ -112,7 +114,8 @@ func (r *run) presumeWarm(i int) {
 // learnMisses follows the attempt of command i, and reports whether a miss has had it taken back.
 func (r *run) learnMisses(tx Tx, i int) (foundCold bool) {
 	env := txenv.Find[command.Tx](tx)
-	if env == nil || env.Waited == 0 && !env.FoundCold {
+	missed := env != nil && (env.Waited != 0 || env.FoundCold)
+	if !missed {
 		return false
 	}
 	r.dryRuns.misses.noteWait(&r.calls[i], env.Waited)
@@ -129,7 +132,8 @@ func (l local) readAhead(ctx context.Context, r *reader, calls []command.Call, i
 	if len(parts) == 1 && overlapsItsReads(&parts[0]) {
 		return
 	}
-	others, view := parts[:0], l.group.ReadTx()
+	others := parts[:0]
+	view := l.group.ReadTx()
 	for i := range parts {
 		done := l.fetchNamed(view, &parts[i])
 		if !done {
@@ -165,13 +169,14 @@ func (l local) fetchNamed(view ReadTx, call *command.Call) (done bool) {
 			disk.Fetch(keyspace.InDatabase(call.DB, key))
 		}
 		return true
-	case !usesOneKey(spec) || spec.Group == "generic" || spec.FirstKey >= len(call.Args):
+	case !usesOneKey(spec), spec.Group == "generic", spec.FirstKey >= len(call.Args):
 		return false
 	}
 	key := keyspace.InDatabase(call.DB, call.Args[call.Spec.FirstKey])
 	meta, found := view.Lookup(key)
-	// The index has the length of a plain string.
-	if found && (meta.Kind != keyspace.String || call.Spec.Name != "strlen" && call.Spec.Name != "memory|usage") {
+	asksForLength := call.Spec.Name == "strlen" || call.Spec.Name == "memory|usage"
+	indexAnswers := asksForLength && meta.Kind == keyspace.String
+	if found && !indexAnswers {
 		disk.Fetch(key)
 	}
 	return meta.Kind&keyspace.HasNodes == 0

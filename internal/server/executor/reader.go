@@ -18,15 +18,15 @@ import (
 type reader struct {
 	ReadTx
 	slot  cpulimit.Slot
-	began time.Time // when the command first called Scan
-	bytes int       // that the command has read from collections since it last took a CPU slot
+	began time.Time // began is when the command first called Scan.
+	bytes int       // bytes counts what it has read from collections since its last CPU slot.
 	// fieldsAt, unless it is 0, is the time of a command that runs again because fields have expired.
 	// With a later time, it might never end on a hash in which one expires every millisecond.
 	fieldsAt int64
-	ahead    int // see local.readAhead
+	ahead    int // local.readAhead has dealt with the reads before this index.
 
 	large    *largeReplies
-	building bool // the command has the place of large
+	building bool // The command has filled large.building.
 	claim    headroom.Claim
 	txenv.Holder
 }
@@ -36,7 +36,8 @@ func (r *reader) Now() int64 { return cmp.Or(r.fieldsAt, r.ReadTx.Now()) }
 
 func (l local) reader(tx ReadTx) *reader {
 	r := &reader{slot: l.cpu.Slot(), large: l.large}
-	r.Holder, r.claim.Pause = txenv.Hold(txenv.Env{Claim: &r.claim, Replies: r}), r.slot.End
+	r.Holder = txenv.Hold(txenv.Env{Claim: &r.claim, Replies: r})
+	r.claim.Pause = r.slot.End
 	r.use(tx)
 	return r
 }
@@ -46,7 +47,8 @@ func (r *reader) use(tx ReadTx) {
 	r.ReadTx = tx
 	if own := txenv.Find(r); own.KeepsExpired {
 		if inner := txenv.Find[command.Tx](tx); inner != nil {
-			inner.KeepsExpired, own.LoggedTime = true, inner.LoggedTime
+			inner.KeepsExpired = true
+			own.LoggedTime = inner.LoggedTime
 		}
 	}
 	if disk := diskOf(tx); disk != nil {
@@ -62,7 +64,8 @@ func (l local) evaluate(r *reader, call *command.Call) command.Reply {
 	l.large.memory().BeforeRead()
 	r.claim.Begin(l.large.memory())
 	defer r.claim.End()
-	r.began, r.bytes = time.Time{}, 0
+	r.began = time.Time{}
+	r.bytes = 0
 	if call.Spec.Is(command.Computes) {
 		r.slot.Take()
 	}
@@ -70,7 +73,8 @@ func (l local) evaluate(r *reader, call *command.Call) command.Reply {
 	reply := call.Run(r, l.scripts)
 	if r.claim.Refused() {
 		r.endBuilding()
-		if r.claim.Retry() {
+		mayRetry := r.claim.Retry()
+		if mayRetry {
 			reply = call.Run(r, l.scripts)
 		}
 	}
@@ -96,17 +100,22 @@ const largeValue = 1 << 20
 func (r *reader) Get(key []byte) ([]byte, command.Meta, bool, error) {
 	value, meta, ok, err := r.ReadTx.GetUpTo(key, largeValue)
 	if errors.Is(err, command.ErrTooMuch) {
-		if !r.claim.Queue() { // first, or a crowd would wait for its next CPU slots with a value each
+		// Queue for memory first. Otherwise many reads would each hold a value while they wait for
+		// their next CPU slot.
+		admitted := r.claim.Queue()
+		if !admitted {
 			return nil, command.Meta{}, false, headroom.ErrShort
 		}
 		r.slot.Take()
 		value, meta, ok, err = r.ReadTx.Get(key)
 	}
-	if !r.claim.Took(len(value)) {
+	fits := r.claim.Took(len(value))
+	if !fits {
 		return nil, command.Meta{}, false, headroom.ErrShort
 	}
 	if meta.Kind != keyspace.String {
-		if r.bytes += len(value) + recordCost; r.bytes > heavyBytes {
+		r.bytes += len(value) + recordCost
+		if r.bytes > heavyBytes {
 			r.bytes = 0
 			r.slot.Take()
 		}
@@ -137,7 +146,8 @@ func (r *rationed) Get(key []byte) ([]byte, command.Meta, bool, error) {
 	if meta, _ := r.Lookup(key); meta.Kind != keyspace.String || r.bytes > 0 {
 		r.bytes += meta.ValueLen + recordCost
 	}
-	if r.exceeded = r.bytes > heavyBytes; r.exceeded {
+	r.exceeded = r.bytes > heavyBytes
+	if r.exceeded {
 		return nil, command.Meta{}, false, command.ErrTooMuch
 	}
 	return r.WholeTx.Get(key)
@@ -163,7 +173,8 @@ func (r *reader) Count(keys [][]byte) (int, error) {
 
 // Walk implements command.Walker. It ends before it takes values for which the node has no memory.
 func (r *reader) Walk(prefix, from []byte, visit func(key []byte, m command.Meta) command.Step) (revision uint64, values [][]byte, err error) {
-	if !r.claim.Queue() {
+	admitted := r.claim.Queue()
+	if !admitted {
 		return 0, nil, headroom.ErrShort
 	}
 	pause := r.claim.Pause
@@ -177,7 +188,8 @@ func (r *reader) Walk(prefix, from []byte, visit func(key []byte, m command.Meta
 		}
 		size += m.ValueLen
 		largest = max(largest, m.ValueLen)
-		if !r.claim.Expects(size - largest) { // one value always fits
+		fits := r.claim.Expects(size - largest) // one value always fits
+		if !fits {
 			return command.Step{Stop: true}
 		}
 		return step

@@ -35,7 +35,7 @@ type Peers interface {
 // command.AppendReplies, has the replies to a prefix of the calls. The other calls were certainly
 // not executed. A node that does not lead returns no replies. It does not forward the request.
 type remote struct {
-	self    string // node id
+	self    string // self is the id of this node.
 	group   Group
 	groupID uint32
 	peers   Peers

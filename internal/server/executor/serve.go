@@ -21,7 +21,11 @@ func (e *Executor) ServeForward(ctx context.Context, _ transport.Hello, req []by
 }
 
 func (e *Executor) serveForward(ctx context.Context, req []byte) ([]byte, error) {
-	if e.closing.Load() || !e.forwarded.TryRLock() { // only Close keeps it locked
+	if e.closing.Load() {
+		return notLeading(req), nil
+	}
+	open := e.forwarded.TryRLock() // only Close keeps it locked
+	if !open {
 		return notLeading(req), nil
 	}
 	defer e.forwarded.RUnlock()
@@ -80,7 +84,8 @@ func parseCalls(b []byte) ([]command.Call, error) {
 // appendReplies encodes the answer to a forwarded batch. An error replaces each reply that does not
 // fit: without any reply, the command would count as not executed. large may be nil.
 func appendReplies(dst []byte, replies []command.Reply, large *largeReplies) []byte {
-	size, room := 0, large.answerRoom(replies)
+	size := 0
+	room := large.answerRoom(replies)
 	for i := range replies {
 		n := replies[i].Size()
 		if size+n > room {

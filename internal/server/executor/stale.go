@@ -30,7 +30,12 @@ const FreshenBudget = 500 * time.Millisecond
 // data, rounded up to whole milliseconds.
 func (e *Executor) ExecStale(ctx context.Context, calls []command.Call, maxAge time.Duration) (replies []command.Reply, age time.Duration, known bool) {
 	arrival := time.Now()
-	if e.node == nil || e.node.CheckStale() != nil || e.local.beforeUnordered(calls) < len(calls) || !e.freshEnough(ctx, maxAge) {
+	readable := e.node != nil && e.node.CheckStale() == nil && e.local.beforeUnordered(calls) == len(calls)
+	if !readable {
+		return e.askLeader(ctx, calls, arrival), 0, true
+	}
+	fresh := e.freshen(ctx, maxAge)
+	if !fresh {
 		return e.askLeader(ctx, calls, arrival), 0, true
 	}
 	begin := time.Now()
@@ -45,7 +50,8 @@ func (e *Executor) ExecStale(ctx context.Context, calls []command.Call, maxAge t
 		room -= replies[i].Size()
 	}
 	age = (age + time.Since(begin) + time.Millisecond - 1).Truncate(time.Millisecond)
-	if tx.sawDamage() || maxAge >= 0 && age > maxAge { // the data may have become too old while it was read
+	tooOld := maxAge >= 0 && age > maxAge // the data has aged while it was read
+	if tx.sawDamage() || tooOld {
 		return e.askLeader(ctx, calls, arrival), 0, true
 	}
 	return replies, age, known
@@ -61,7 +67,8 @@ func (e *Executor) askLeader(ctx context.Context, calls []command.Call, arrival 
 	users := e.accounts.Users()
 	limited, cancel := context.WithDeadline(ctx, budget.Deadline())
 	defer cancel()
-	if !e.accounts.UsersKnown(limited) {
+	known := e.accounts.UsersKnown(limited)
+	if !known {
 		return slices.Repeat([]command.Reply{command.NoLeader()}, len(calls))
 	}
 	if e.accounts.Users() != users {
@@ -70,7 +77,9 @@ func (e *Executor) askLeader(ctx context.Context, calls []command.Call, arrival 
 	return e.exec(ctx, calls, budget)
 }
 
-func (e *Executor) freshEnough(ctx context.Context, maxAge time.Duration) bool {
+// freshen catches up if this node's data is older than maxAge. It reports whether the data is
+// recent enough then.
+func (e *Executor) freshen(ctx context.Context, maxAge time.Duration) bool {
 	if maxAge < 0 {
 		return true
 	}

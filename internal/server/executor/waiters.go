@@ -20,9 +20,9 @@ const (
 
 // Waiter is a client whose command waits for the long command.
 type Waiter struct {
-	Client string // its address; empty if that is not known
+	Client string // Client is the client's address, or empty if that is not known.
 	Name   string
-	Key    string // the first that the command names; empty if it names none
+	Key    string // Key is the first key that the command names, if it names any.
 }
 
 func newWaiter(client string, call command.Call) Waiter {
@@ -37,7 +37,9 @@ func newWaiter(client string, call command.Call) Waiter {
 func shownKeys(call command.Call, n int) (keys []string) {
 	for _, call := range append(call.Queued(), call) {
 		for i := range call.Spec.KeysOf(call.Args) {
-			if keys = append(keys, string(call.Args[i][:min(len(call.Args[i]), maxShownKeyBytes)])); len(keys) == n {
+			key := call.Args[i]
+			keys = append(keys, string(key[:min(len(key), maxShownKeyBytes)]))
+			if len(keys) == n {
 				return keys
 			}
 		}
@@ -48,7 +50,7 @@ func shownKeys(call command.Call, n int) (keys []string) {
 // waiters is a list in the order of arrival. The zero value is empty.
 type waiters struct {
 	mu     sync.Mutex
-	groups list.List // of []Waiter
+	groups list.List // Each element is a []Waiter.
 }
 
 // add lists waiters until remove is called.
