@@ -24,7 +24,7 @@ var overloadChanges = []change{
 	}},
 	// A large value reaches the leader after its deadline, in every try.
 	{"large-request-is-always-late", "internal/server TestLargestValuesPassAFollowerOnASlowLink", `large values took`, edits{
-		{"internal/server/executor/forward.go", `travel = p.pass.TravelTime()`, `travel = 0`},
+		{"internal/server/executor/forward_gate.go", `travel = p.pass.TravelTime()`, `travel = 0`},
 	}},
 	// Every few seconds, all commands at a follower wait for a read.
 	{"users-are-compared-too-late", "internal/server TestNoWriteAtADistantFollowerWaitsForItsUsers", `a write took`, edits{
@@ -65,11 +65,11 @@ var overloadChanges = []change{
 	}},
 	// A large write takes the loss of its leader for a slow link.
 	{"election-counts-as-slow-link", "internal/server TestLargeWriteOutlastsAnElectionWithoutLeaderWait", `waited too long`, edits{
-		{"internal/server/executor/forward.go", `!time.Now().Before(p.deadline)`, `true`},
+		{"internal/server/executor/forward_message.go", `!time.Now().Before(p.deadline)`, `true`},
 	}},
 	// It takes a slow link for the loss of its leader.
 	{"late-counts-as-unreachable", "internal/server/executor TestLargeWriteThatArrivesLateDoesNotCallItsLeaderUnreachable", `the write got`, edits{
-		{"internal/server/executor/forward.go", `case late:`, `case late && false:`},
+		{"internal/server/executor/forward_message.go", `case late:`, `case late && false:`},
 	}},
 	// A refusal comes up to 1.2 s after --leader-wait.
 	{"users-are-awaited-beyond-the-deadline", "internal/server TestEveryCommandHasItsReplyByItsLatestTime", `CLUSTERDOWN.* after`, edits{
