@@ -18,8 +18,9 @@ type syncer struct {
 	// the kernel would report the failure to only one of them.
 	mu    sync.Mutex
 	times syncStats
-	// began is the start of the sync that is running, or nil.
-	began atomic.Pointer[time.Time]
+	// began is the Unix time of the running sync's start in ns, or 0. A jump of the clock can only
+	// move one rotation.
+	began atomic.Int64
 }
 
 // syncSegment makes a segment durable up to the offset end, or further if more was written.
@@ -39,8 +40,8 @@ func (y *syncer) syncSegment(seg *segment, end int64) error {
 	seg.inherited.Store(0)
 	size := seg.Size.Load()
 	began := time.Now()
-	y.began.Store(&began)
-	defer y.began.Store(nil)
+	y.began.Store(began.UnixNano())
+	defer y.began.Store(0)
 	if err := seg.File.Sync(); err != nil {
 		return y.health.failWrite(&disk.SyncError{Err: fmt.Errorf("sync segment %d: %w", seg.ID, err)})
 	}
@@ -52,8 +53,8 @@ func (y *syncer) syncSegment(seg *segment, end int64) error {
 // syncTime returns how long the last sync took, or the age of the running one if that is more.
 func (y *syncer) syncTime() time.Duration {
 	var running time.Duration
-	if began := y.began.Load(); began != nil {
-		running = time.Since(*began)
+	if began := y.began.Load(); began != 0 {
+		running = time.Since(time.Unix(0, began))
 	}
 	return max(running, time.Duration(y.times.last.Load()))
 }
