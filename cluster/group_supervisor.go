@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
+	"github.com/raftcask/raftcask/internal/sys/leaderchange"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -21,6 +22,7 @@ type supervisor struct {
 	fatal    func(error)                   // the group cannot work without raft
 	log      *slog.Logger
 	restarts *atomic.Uint64 // Counters.Restarts
+	changes  *leaderchange.Signal
 
 	current     atomic.Pointer[raftInstance]  // nil while raft does not run
 	lastServers atomic.Pointer[[]raft.Server] // the configuration when raft was paused
@@ -36,8 +38,16 @@ func (u *supervisor) open() error {
 	if err != nil {
 		return err
 	}
-	u.current.Store(s)
+	u.swap(s)
 	return nil
+}
+
+// swap makes s the current instance, and returns the previous one. Either may be nil. Each instance
+// has its own view of who leads, so swap announces a change.
+func (u *supervisor) swap(s *raftInstance) *raftInstance {
+	old := u.current.Swap(s)
+	u.changes.Announce()
+	return old
 }
 
 // instance returns the current instance, or nil if raft is not running.
@@ -67,7 +77,8 @@ func (u *supervisor) shut() error {
 
 // stop ends the last instance. Call it after shut, when no other method changes the instance.
 func (u *supervisor) stop() {
-	if s := u.current.Swap(nil); s != nil {
+	s := u.swap(nil)
+	if s != nil {
 		s.stop()
 	}
 }
@@ -81,7 +92,8 @@ func (u *supervisor) retire() {
 	if u.closed {
 		return // stop is called next
 	}
-	if s := u.current.Swap(nil); s != nil {
+	s := u.swap(nil)
+	if s != nil {
 		u.log.Info("stopping raft: this node is no member any more")
 		s.stop()
 	}
@@ -100,7 +112,8 @@ func (u *supervisor) restart(reason error) error {
 	}
 	u.log.Warn("restarting raft in the process: no data is lost, and clients see a short delay", "reason", reason)
 	u.restarts.Add(1)
-	if old := u.current.Swap(nil); old != nil {
+	old := u.swap(nil)
+	if old != nil {
 		old.makeWay()
 	}
 	s, err := u.start()
@@ -109,7 +122,7 @@ func (u *supervisor) restart(reason error) error {
 		u.fatal(err)
 		return err
 	}
-	u.current.Store(s)
+	u.swap(s)
 	return nil
 }
 
@@ -123,7 +136,7 @@ func (u *supervisor) pause() {
 func (u *supervisor) pauseLocked() {
 	if s := u.current.Load(); s != nil && !u.closed {
 		u.lastServers.Store(new(s.servers()))
-		u.current.Store(nil)
+		u.swap(nil)
 		s.stop()
 	}
 }
@@ -155,7 +168,7 @@ func (u *supervisor) resume(prepare func() error) error {
 		u.fatal(fmt.Errorf("restart raft: %w", err))
 		return err
 	}
-	u.current.Store(s)
+	u.swap(s)
 	return nil
 }
 

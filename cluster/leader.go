@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/fsm"
+	"github.com/raftcask/raftcask/internal/sys/leaderchange"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -178,6 +179,7 @@ func (s *raftInstance) transfer(ctx context.Context, id string) error {
 		answer <- s.transport.TimeoutNow(raft.ServerID(to), raft.ServerAddress(to), &raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{})
 	}()
 	for {
+		changed := leaderchange.Of(g).Next()
 		if replaced() {
 			return nil
 		}
@@ -186,14 +188,14 @@ func (s *raftInstance) transfer(ctx context.Context, id string) error {
 			if err != nil {
 				return fmt.Errorf("%w: %s may still take over: %w", ErrUnknown, datadir.NameOf(to), err)
 			}
-		case <-time.After(transferLook):
+		case <-changed:
 		case <-ctx.Done():
 			return fmt.Errorf("%w: %s was told to take over, and has not done so yet: %w", ErrUnknown, datadir.NameOf(to), ctx.Err())
 		}
 	}
 }
 
-// transferLook is the time between two checks during a transfer.
+// transferLook is the longest pause before the other voters are asked again.
 const transferLook = 10 * time.Millisecond
 
 // successor returns the first of the candidates that has the whole log. It takes one that is still

@@ -32,10 +32,12 @@ func (t *Transport) Serve(r *raft.Raft, self raft.ServerID, restart func(reason 
 	r.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		switch news := o.Data.(type) {
 		case raft.LeaderObservation: // raft names the leader before it stores anything from it
+			t.LeaderChanges.Announce()
 			if news.LeaderID != "" && r.State() == raft.Candidate {
 				restart(errStaysCandidate)
 			}
 		case raft.RaftState:
+			t.LeaderChanges.Announce()
 			if news == raft.Candidate && !hasVote(r.GetConfiguration().Configuration(), self) {
 				restart(errNoVote)
 			}

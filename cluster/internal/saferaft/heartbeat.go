@@ -59,7 +59,11 @@ func (t *Transport) heartbeat(rpc raft.RPC) {
 	}
 	leader, to, from := string(req.ID), rpc.RespChan, make(chan raft.RPCResponse, 1)
 	t.calling.Store(&leader)
-	defer t.calling.CompareAndSwap(&leader, nil)
+	t.LeaderChanges.Announce()
+	defer func() {
+		t.calling.CompareAndSwap(&leader, nil)
+		t.LeaderChanges.Announce()
+	}()
 	rpc.RespChan = from
 	t.pass(rpc)
 	select {

@@ -103,7 +103,7 @@ func TestNodeThatReturnsGetsEntriesAtOnce(t *testing.T) {
 		select {
 		case err := <-entries:
 			t.Fatalf("raft is told while the node is away: %v", err)
-		case <-time.After(2 * leadsLook):
+		case <-time.After(time.Second):
 		}
 		sender.knows("r", receiver, false)
 		heartbeat := send(followedTerm, 0)

@@ -16,10 +16,6 @@ import (
 // raft ignores this in the answer to a heartbeat, and steps down only when the node refuses
 // entries.
 
-// leadsLook is the time between two checks whether this node still leads. If it does not, raft
-// sends no more heartbeats, so no answer would end the wait.
-const leadsLook = 500 * time.Millisecond
-
 // sendEntries returns an error only when the node answers again, when this node no longer leads, or
 // when the transport is closed.
 func (t *Transport) sendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
@@ -32,15 +28,15 @@ func (t *Transport) sendEntries(id raft.ServerID, target raft.ServerAddress, req
 		return nil
 	}
 	answered := t.pulses.get(id).next()
-	look := time.NewTicker(leadsLook)
-	defer look.Stop()
+	changed := t.LeaderChanges.Next() // a deposed leader sends no heartbeats, so no answer would come
 	for t.logs.Leads(req.Term) {
 		select {
 		case <-answered:
 			return err
 		case <-t.closing:
 			return err
-		case <-look.C:
+		case <-changed:
+			changed = t.LeaderChanges.Next()
 		}
 	}
 	return err

@@ -16,6 +16,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/saferaft/codec"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft/disklog"
 	"github.com/raftcask/raftcask/cluster/internal/trace"
+	"github.com/raftcask/raftcask/internal/sys/leaderchange"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -68,6 +69,10 @@ type Transport struct {
 	CountVote       func(voter string, term uint64) bool
 	GiveVote        func(candidate string, lastIndex, lastTerm uint64) bool
 	DamagedSnapshot func()
+
+	// LeaderChanges gets an announcement when raft's leader, its role, or Calling changes. Set it
+	// before raft starts.
+	LeaderChanges *leaderchange.Signal
 
 	timeouts *Timeouts
 	pulses   pulses
