@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/internal/sys/wait"
+	"github.com/raftcask/raftcask/internal/sys/leaderchange"
 	"github.com/raftcask/raftcask/transport"
 )
 
@@ -40,6 +40,7 @@ type remote struct {
 	groupID uint32
 	peers   Peers
 	load    Load
+	changes *leaderchange.Signal
 }
 
 // run sends calls to the leader, until there are maxBytes of replies. Like local.run, it may return
@@ -130,8 +131,8 @@ func outwait(ctx context.Context) {
 var errNewLeader = errors.New("another node has begun to lead")
 
 // ask sends a request to the leader, and returns an answer that is not empty. A leader that is
-// paused or cut off breaks no connection, so ask gives up when another node leads. While it waits
-// for long, it calls slow, which may be nil.
+// paused or cut off breaks no connection, so ask gives up when another node leads. If slow is not
+// nil, ask calls it after slowMessage, and from then on at each change of the leader.
 func (r remote) ask(ctx context.Context, req []byte, slow func()) ([]byte, error) {
 	id, addr, _, ok := r.group.Leader()
 	if !ok || id == r.self {
@@ -139,15 +140,17 @@ func (r remote) ask(ctx context.Context, req []byte, slow func()) ([]byte, error
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	watch := time.AfterFunc(slowMessage, func() { // its goroutine ends with ctx
-		for ctx.Err() == nil {
+	// Only a slow request pays for a goroutine, which ends with ctx.
+	watch := time.AfterFunc(slowMessage, func() {
+		replaced := r.changes.Await(ctx, func() bool {
 			if slow != nil {
 				slow()
 			}
-			if now, _, _, ok := r.group.Leader(); ok && now != id {
-				cancel(errNewLeader)
-			}
-			wait.For(ctx, slowMessage)
+			now, _, _, _ := r.group.Leader()
+			return now != "" && now != id
+		})
+		if replaced {
+			cancel(errNewLeader)
 		}
 	})
 	defer watch.Stop()

@@ -32,8 +32,8 @@ import (
 )
 
 const (
-	// successorInterval is the time between two checks whether another node leads.
-	successorInterval = 50 * time.Millisecond
+	// successorDelay is how long a renewal waits at its leader before it watches for a new one.
+	successorDelay = 100 * time.Millisecond
 	// renewalTime is added to the try of a renewal with a short budget. It must cover two syncs, each
 	// as long as the longest such budget (7 s), although the leader gets only nine tenths of a
 	// forwarded try.
@@ -49,13 +49,17 @@ var errDeposed = errors.New("another node leads")
 func (e *Executor) renewAsLeader(ctx context.Context, calls []command.Call, budget *wait.Budget) (replies []command.Reply, taken bool) {
 	leading, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	defer time.AfterFunc(successorInterval, func() { // its goroutine ends with leading
-		for wait.For(leading, successorInterval) {
-			if id, _, _, ok := e.remote.group.Leader(); ok && id != e.remote.self {
-				end(errDeposed)
-			}
+	// Only a slow renewal pays for a goroutine, which ends with leading.
+	watch := time.AfterFunc(successorDelay, func() {
+		replaced := e.remote.changes.Await(leading, func() bool {
+			id, _, _, ok := e.remote.group.Leader()
+			return ok && id != e.remote.self
+		})
+		if replaced {
+			end(errDeposed)
 		}
-	}).Stop()
+	})
+	defer watch.Stop()
 	replies, taken = e.try(leading, calls, budget)
 	deposed := errors.Is(context.Cause(leading), errDeposed)
 	if deposed && slices.ContainsFunc(replies, isUnknown) {

@@ -16,6 +16,7 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/server/executor"
+	"github.com/raftcask/raftcask/internal/sys/leaderchange"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -133,11 +134,8 @@ func (s *Finder) confirms(ctx context.Context, leader string) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() { // ends with ctx
-		for wait.For(ctx, findPause) {
-			if !follows() {
-				cancel()
-			}
-		}
+		leaderchange.Of(s.Node.Group()).Await(ctx, func() bool { return !follows() })
+		cancel()
 	}()
 	_, err := s.Node.ReadIndex(ctx)
 	return err == nil && follows()
