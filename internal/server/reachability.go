@@ -167,6 +167,7 @@ func (w *settingsWatch) lookAtReachability() {
 		w.unreached++
 	}
 	if w.unreached >= unreachedLooks {
+		w.reach.choice.NoteUnreached()
 		w.reach.obstacle.CompareAndSwap(nil, &vitals.Ignored{
 			Harmful: true, Text: "this node reaches others, but none has reached it at its advertised address " + w.advertised.peer,
 			Remedy: "Set --peer-addr and --gossip-addr, or behind NAT --peer-advertise, to an address that they reach, and check the firewall.",

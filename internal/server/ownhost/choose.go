@@ -10,6 +10,7 @@
 package ownhost
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -48,15 +49,25 @@ type Choice struct {
 	// Others has the further candidates, if Host is a guess.
 	Others []netip.Addr
 
-	isolated bool // Host is a guess that no other machine reaches
-	device   string
-	last     record
+	isolated  bool       // Host is a guess that no other machine reaches
+	inherited bool       // a release without a record advertised Host, and nothing speaks against it
+	awaited   netip.Addr // the working address for which Host stands in
+	device    string
+	last      record
 }
 
 // Choose returns the address at which the other nodes most likely reach this one.
 func (f Facts) Choose() Choice {
+	saved := f.last
+	if back, present := f.find(saved.Awaited); present && !back.Internal {
+		f.last = record{Host: back.Addr(), Interface: back.Interface, Reached: true}
+	}
 	choice := f.best()
+	choice.last, choice.awaited = saved, f.last.Awaited
 	if f.interfaceIsLate() {
+		if f.last.Reached {
+			choice.awaited = cmp.Or(choice.awaited, f.last.Host)
+		}
 		choice.Doubt = fmt.Sprintf("others know this node at %s, which the interface %s does not have yet", f.last.Host, f.last.Interface)
 	}
 	return choice
@@ -73,7 +84,9 @@ func (f Facts) best() Choice {
 	case len(f.seeds) > 0:
 		return f.choice(f.seeds[0].from, "the route to the nodes of --join begins there")
 	case guessedBefore && f.guessIsUnchanged():
-		return f.choice(candidates[0], "earlier releases chose it")
+		choice := f.choice(candidates[0], "earlier releases chose it")
+		choice.inherited = true
+		return choice
 	case len(members) > 0:
 		return f.choice(members[0].from, "the route to the other members begins there")
 	case f.lacksNetwork():
@@ -85,7 +98,7 @@ func (f Facts) best() Choice {
 }
 
 func (f Facts) choice(addr machine.Address, reason string) Choice {
-	return Choice{Host: addr.Addr(), Reason: reason, device: addr.Interface, last: f.last}
+	return Choice{Host: addr.Addr(), Reason: reason, device: addr.Interface}
 }
 
 func (f Facts) find(host netip.Addr) (addr machine.Address, present bool) {

@@ -27,8 +27,8 @@ var (
 func has(own ...machine.Address) []machine.Address { return own }
 func near(a machine.Address) []route               { return []route{{a, a.Addr().Next()}} }
 func far(a machine.Address) []route                { return []route{{a, netip.MustParseAddr("198.51.100.1")}} }
-func tried(a machine.Address) record               { return record{a.Addr(), a.Interface, false} }
-func worked(a machine.Address) record              { return record{a.Addr(), a.Interface, true} }
+func tried(a machine.Address) record               { return record{Host: a.Addr(), Interface: a.Interface} }
+func worked(a machine.Address) record              { return record{a.Addr(), a.Interface, true, netip.Addr{}} }
 
 func TestNodeAdvertisesWhatOthersReach(t *testing.T) {
 	all, atBridge := has(public, private, docker), []route{{docker, docker.Addr()}}
@@ -113,6 +113,47 @@ func TestNodeIsReachedWhereItReachesTheOthers(t *testing.T) {
 		facts, err := Gather(t.Context(), vfs.OS(), t.TempDir(), []string{"127.0.0.1:1", net.JoinHostPort(own.Addr().String(), "1")})
 		if got := facts.Choose().Host; err != nil || got != own.Addr() {
 			t.Errorf("the others are reached from %s, and are told %s, %v", own, got, err)
+		}
+	}
+}
+
+// runMember starts a member with the record in dir, and returns the host that it advertises.
+func runMember(t *testing.T, dir string, f Facts, reached bool) netip.Addr {
+	t.Helper()
+	f.last, f.knowsMembers = readHint[record](vfs.OS(), dir, recordFile), true
+	choice := f.Choose()
+	if err := choice.Save(vfs.OS(), dir, reached); err != nil {
+		t.Fatal(err)
+	}
+	return choice.Host
+}
+
+func TestUpgradedMemberKeepsItsAddressAfterAQuickRestart(t *testing.T) {
+	dir, facts := t.TempDir(), Facts{own: has(public, private), members: near(public)}
+	for i, reached := range []bool{false, false, true, false} {
+		if got := runMember(t, dir, facts, reached); got != private.Addr() {
+			t.Errorf("start %d: got %v", i, got)
+		}
+	}
+}
+
+func TestRestartCorrectsTheWrongGuessOfAnEarlierRelease(t *testing.T) {
+	dir, facts := t.TempDir(), Facts{own: has(public, private), members: near(public), knowsMembers: true}
+	choice := facts.Choose()
+	choice.NoteUnreached()
+	err := choice.Save(vfs.OS(), dir, false)
+	if got := runMember(t, dir, facts, false); err != nil || got != public.Addr() {
+		t.Errorf("got %v, %v", got, err)
+	}
+}
+
+func TestMemberReturnsToItsVPNAfterAStartWithoutIt(t *testing.T) {
+	dir := t.TempDir()
+	up := Facts{own: has(public, private), members: near(private)}
+	down := Facts{own: has(public), members: far(public)}
+	for i, facts := range []Facts{up, down, down, up, up} {
+		if got := runMember(t, dir, facts, true); got != facts.members[0].from.Addr() {
+			t.Errorf("start %d: got %v", i, got)
 		}
 	}
 }

@@ -27,6 +27,8 @@ type record struct {
 	Host      netip.Addr `json:"host"`
 	Interface string     `json:"interface"`
 	Reached   bool       `json:"reached"` // another node has connected while Host was advertised
+	// Awaited worked before Host, and its interface was missing at a start. The node returns to it.
+	Awaited netip.Addr `json:"awaited,omitzero"`
 }
 
 // Gather reads the machine's addresses and routes, and the data directory, which need not exist. It
@@ -84,11 +86,15 @@ func (f Facts) routeTo(ctx context.Context, node string) (route, error) {
 	return route{from, remote.Addr().Unmap()}, conn.Close()
 }
 
+// NoteUnreached notes that running nodes do not reach this one. After the next Save, a restart also
+// corrects the guess of an earlier release.
+func (c *Choice) NoteUnreached() { c.inherited = false }
+
 // Save keeps the choice for the next start, and writes only what is new. A choice replaces an earlier
 // one only when another node has reached this one.
 func (c *Choice) Save(fs vfs.FS, dir string, reached bool) error {
-	next := record{c.Host, c.device, reached}
-	mayReplace := reached || c.last == record{}
+	next := record{c.Host, c.device, reached, c.awaited}
+	mayReplace := reached || (c.last == record{} && !c.inherited)
 	if next == c.last || !mayReplace || !c.Host.IsGlobalUnicast() {
 		return nil
 	}
