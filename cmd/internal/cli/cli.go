@@ -44,7 +44,10 @@ func Run(ctx context.Context, root *cobra.Command, args []string, stdin io.Reade
 	if cmd, rest, err := root.Find(args); err == nil && !cmd.DisableFlagParsing {
 		WarnOfRepeats(cmd, rest)
 	}
-	err := root.ExecuteContext(ctx)
+	cmd, err := root.ExecuteContextC(ctx)
+	if err == nil && helpReplacesArgument(cmd) {
+		err = Usagef("%s has only shown its help: %s", shortPath(cmd), dashAdvice)
+	}
 	if err == nil {
 		return ExitDone
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -111,6 +112,16 @@ func mayBeData(cmd *cobra.Command, err error) bool {
 	}
 	argumentsSoFar := cmd.Flags().Args()
 	return len(argumentsSoFar) < len(strings.Fields(cmd.Use)[1:])
+}
+
+// helpReplacesArgument reports whether the flag for help stands where data is missing, as in
+// "set KEY -h". A script must not take that for a successful write.
+func helpReplacesArgument(cmd *cobra.Command) bool {
+	if !cmd.Flags().Changed("help") || cmd.DisableFlagParsing || cmd.HasSubCommands() {
+		return false
+	}
+	args := cmd.Flags().Args()
+	return len(args) > 0 && cmd.ValidateArgs(args) != nil && cmd.ValidateArgs(slices.Concat(args, []string{"-h"})) == nil
 }
 
 // shortPath returns the name of a command without the name of the program, which stands before

@@ -81,6 +81,7 @@ func TestDataThatLooksLikeAFlagGetsAdvice(t *testing.T) {
 	for line, advised := range map[string]bool{
 		"set k -Xmx2g": true, "set k --verbose": true, "set k -----BEGIN": true, "set k --=": true, "set k -hello": true,
 		"set k --tll": true, "set k --ttl": true, "set k --ttl=x": true, "get --tls": true, "del a -b": true, "list -x": true,
+		"set k -h": true, "set k --help": true, "set -h v": true,
 		"set k v --ttl x": false, "serve -x": false, "cluster -x": false, "get a b": false, "get": false,
 	} {
 		code, _, stderr := raftcask(t, "", strings.Fields(line)...)
