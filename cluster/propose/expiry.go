@@ -1,5 +1,12 @@
 package propose
 
+// An expired key takes memory and disk space until an entry deletes it. Commands delete the expired
+// keys that they meet, and the leader's sweep deletes the others.
+//
+// The sweep must never delete a key that was written again after the sweep found it. So it finds
+// candidates outside of the proposer, and proposes only to look them up. A lookup deletes a key
+// that is still expired (Tx.expire).
+
 import (
 	"bytes"
 	"context"
@@ -34,8 +41,13 @@ func (p *Proposer) SweepExpired(ctx context.Context, pause time.Duration) {
 			if timersApart { // sweepLeases has the timers
 				found = slices.DeleteFunc(found, keyspace.IsTimer)
 			}
-			busy := len(found) >= sweepStep/10 || slices.ContainsFunc(found, keyspace.IsFieldTimer) // one timer may stand for many fields
-			more = len(found) > 0 && p.deleteExpired(ctx, found, tickDelays{due: time.Now()}) && busy
+			if len(found) == 0 {
+				break
+			}
+			// One timer may stand for many fields.
+			busy := len(found) >= sweepStep/10 || slices.ContainsFunc(found, keyspace.IsFieldTimer)
+			succeeded := p.deleteExpired(ctx, found, tickDelays{due: time.Now()})
+			more = succeeded && busy
 		}
 	}
 }
@@ -77,7 +89,8 @@ func (p *Proposer) deleteExpired(ctx context.Context, keys [][]byte, ticks tickD
 			tx.Lookup(keys[i])
 		}
 	})
-	deleted, room := len(keys), fieldsStep
+	deleted := len(keys)
+	room := fieldsStep
 	var stopAt time.Time
 	errs := p.Offer(ctx, Proposal{N: len(keys), Bytes: size, Eval: func(tx *Tx, i int) {
 		if i == 0 {

@@ -26,7 +26,8 @@ func (tx *Tx) sweepFields(timer []byte, room *int) {
 	}
 }
 
-// expireFields follows the expiry of a key.
+// expireFields is called after a key has expired. If the key is the timer of a hash, expireFields
+// removes expired fields of that hash.
 func (tx *Tx) expireFields(key []byte) {
 	if !keyspace.IsFieldTimer(key) {
 		return
@@ -35,9 +36,14 @@ func (tx *Tx) expireFields(key []byte) {
 	if room == nil {
 		room = new(threshold.Count(fieldsInPassing))
 	}
-	writer, expiring := tx.overlay.writer, tx.expiring
-	defer func() { tx.overlay.writer, tx.expiring = writer, expiring }()
-	tx.overlay.writer, tx.expiring = 0, true
+	writer := tx.overlay.writer
+	expiring := tx.expiring
+	defer func() {
+		tx.overlay.writer = writer
+		tx.expiring = expiring
+	}()
+	tx.overlay.writer = 0 // no client has made these changes
+	tx.expiring = true
 	tx.tidy(func() error {
 		expired, used := command.ExpireFields(tx, key, *room)
 		*room -= max(used, 1)

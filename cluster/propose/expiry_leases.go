@@ -1,6 +1,12 @@
 package propose
 
-// This file keeps the lease clock running (package leaseclock), and ends the leases that are due.
+// The lease of a dead holder must end. But a live holder cannot renew while the cluster cannot
+// commit, and must not lose its lease for that. So leases run on the lease clock (package
+// leaseclock), which the leader advances with log entries, called ticks.
+//
+// Each lease has a timer, a hidden key that expires. An expired timer only makes the sweep look at
+// the lease. The lease ends if it is overdue by the lease clock, and by more than a grace. That
+// grace covers what may have delayed a renewal: an election, a late tick, or a long command.
 
 import (
 	"context"
@@ -27,24 +33,37 @@ func (p *Proposer) sweepLeases(ctx context.Context, pause time.Duration) {
 	ticks := tickDelays{due: time.Now(), slack: pause}
 	for wait.Tick(ctx, pause) {
 		for more := true; more; {
-			if !p.mayHaveTimers() || !p.leads() {
-				ticks.due = time.Now()
-				break
-			}
-			timers, _ := p.store.ExpiredTimers(p.store.Now(), sweepStep+p.countHeld()) // after an error there are none
-			timers = p.withoutHeld(timers)
-			// A renewal may be held up by a fault that began after the last tick. So a lease ends
-			// only after a tick that was proposed after its deadline.
-			if now := time.Now(); len(timers) > 0 && now.Before(ticks.due) {
-				ticks.due = now
-			}
-			more = p.tickLeaseClock(ctx, &ticks) && len(timers) > 0 && p.endLeases(ctx, timers, &ticks) && len(timers) >= sweepStep
+			more = p.sweepLeasesOnce(ctx, &ticks)
 		}
 	}
 }
 
-// endLeases reports whether the sweep may continue. Where entries overlap, the next tick need not
-// wait for it. The lease clock would lose a part of each long round trip.
+// sweepLeasesOnce proposes a tick if one is due, and handles one step of expired timers. It reports
+// whether the next step should follow at once.
+func (p *Proposer) sweepLeasesOnce(ctx context.Context, ticks *tickDelays) (more bool) {
+	clockRuns := p.mayHaveTimers() && p.leads()
+	if !clockRuns {
+		ticks.due = time.Now()
+		return false
+	}
+	timers, _ := p.store.ExpiredTimers(p.store.Now(), sweepStep+p.countHeld()) // after an error there are none
+	timers = p.withoutHeld(timers)
+	// A renewal may be held up by a fault that began after the last tick. So a lease ends only
+	// after a tick that was proposed after its deadline.
+	if now := time.Now(); len(timers) > 0 && now.Before(ticks.due) {
+		ticks.due = now
+	}
+	ticked := p.tickLeaseClock(ctx, ticks)
+	if !ticked || len(timers) == 0 {
+		return false
+	}
+	ended := p.endLeases(ctx, timers, ticks)
+	return ended && len(timers) >= sweepStep
+}
+
+// endLeases ends those leases of the timers that are due, and reports whether the sweep may
+// continue. If commits are slow or entries overlap, it proposes the next tick at the same time.
+// Otherwise the lease clock would lose a part of each long round trip.
 func (p *Proposer) endLeases(ctx context.Context, timers [][]byte, ticks *tickDelays) bool {
 	var beside sync.WaitGroup
 	defer beside.Wait()
@@ -75,7 +94,8 @@ func (p *Proposer) tickLeaseClock(ctx context.Context, ticks *tickDelays) bool {
 	if time.Now().Before(ticks.due) {
 		return true
 	}
-	began, spares := time.Now(), p.long.spared.prune()
+	began := time.Now()
+	spares := p.long.spared.prune()
 	if !spares && p.ticksRest() {
 		ticks.due = began.Add(command.LeaseTick - ticks.slack)
 		return true
@@ -86,7 +106,9 @@ func (p *Proposer) tickLeaseClock(ctx context.Context, ticks *tickDelays) bool {
 		tx.refuse(command.TickSlowLeaseClock(tx, spares, min(p.slowCommit(), longest)))
 	})
 	now := time.Now()
-	if took := now.Sub(began); took >= ticks.took || now.Sub(ticks.tookAt) > tickMemory {
+	took := now.Sub(began)
+	slowestOfLate := took >= ticks.took || now.Sub(ticks.tookAt) > tickMemory
+	if slowestOfLate {
 		ticks.took, ticks.tookAt = took, now
 	}
 	if errs != nil {
@@ -102,6 +124,7 @@ func (p *Proposer) tickLeaseClock(ctx context.Context, ticks *tickDelays) bool {
 }
 
 // ticksRest reports whether the last tick has begun a rest that may go on.
+// A rest is a time without ticks, while no timer is about to expire.
 func (p *Proposer) ticksRest() bool {
 	longest := p.longestRest()
 	if longest == 0 {
@@ -110,7 +133,8 @@ func (p *Proposer) ticksRest() bool {
 	record, _, err := p.store.Read(keyspace.LeaseClock, math.MaxInt)
 	c, malformed := leaseclock.Parse(record)
 	left := c.RestLeft(p.store.Now())
-	return err == nil && malformed == nil && 0 < left && left <= longest // after an error, the tick reports it
+	readable := err == nil && malformed == nil // otherwise the tick reports the error
+	return readable && 0 < left && left <= longest
 }
 
 // longestRest returns the rest that the timers in the store allow, in ms. There is none beside a
@@ -158,14 +182,18 @@ func (p *Proposer) slowCommit() time.Duration {
 	return p.opts.SlowCommit()
 }
 
-// tickDelays knows how late the ticks of the lease clock have been. A renewal may have been as late.
+// tickDelays records how late the lease clock's ticks have been. A renewal may have been as late.
 type tickDelays struct {
-	due       time.Time     // of the next tick
-	slack     time.Duration // a tick that is this late is on time
-	longest   time.Duration // the longest delay of late
-	longestAt time.Time     // when that delay ended
-	took      time.Duration // the longest time that a tick has taken in the last tickMemory
-	tookAt    time.Time     // when that tick ended
+	// due is when the next tick should be proposed.
+	due time.Time
+	// slack is how late a tick may be, and still count as on time.
+	slack time.Duration
+	// longest is the longest recent delay, and longestAt is when that delay ended.
+	longest   time.Duration
+	longestAt time.Time
+	// took is the duration of the slowest recent tick, and tookAt is when that tick ended.
+	took   time.Duration
+	tookAt time.Time
 }
 
 // tickMemory is how long a slow tick counts as evidence that commits are slow.
@@ -185,7 +213,8 @@ func (d tickDelays) longestCommit(now time.Time) time.Duration {
 // tick that is due.
 func (d tickDelays) worst(now time.Time) (delay time.Duration, end time.Time) {
 	delay = min(max(now.Sub(d.due)-d.slack, 0), leaseGrace)
-	if delay < d.longest && now.Sub(d.longestAt) < leaseGrace {
+	recentlyWorse := delay < d.longest && now.Sub(d.longestAt) < leaseGrace
+	if recentlyWorse {
 		return d.longest, d.longestAt
 	}
 	return delay, now
@@ -221,7 +250,7 @@ func (tx *Tx) expireLease(timer []byte, grace time.Duration) {
 	tx.expiring = false
 }
 
-// dropAttributes follows the deletion of a key.
+// dropAttributes deletes the attributes of a key that was just deleted.
 func (tx *Tx) dropAttributes(key []byte) {
 	if keyspace.Reserved(key) {
 		return
