@@ -35,15 +35,19 @@ type renewal struct {
 
 // sparedLeases knows leases by their timers.
 type sparedLeases struct {
-	mu      sync.Mutex
-	ended   uint64                   // the id of the last long command that has ended
-	waiting map[string]time.Duration // for the long command that runs; with their times to live
-	until   map[string]time.Time     // those of earlier commands
+	mu sync.Mutex
+	// ended is the id of the last long command that has ended.
+	ended uint64
+	// waiting has the leases that are spared for the running command, with their times to live.
+	waiting map[string]time.Duration
+	// until says when the leases of earlier commands stop being spared.
+	until map[string]time.Time
 }
 
 // noteRenewal is called for each put of a timer.
 func (tx *Tx) noteRenewal(timer []byte, expireAt int64) {
-	if !tx.expiring && (tx.longStore != nil || tx.runningLong != nil) {
+	longRuns := tx.longStore != nil || tx.runningLong != nil
+	if longRuns && !tx.expiring {
 		ttl := time.Duration(min(expireAt-tx.latest, mostSpared.Milliseconds())) * time.Millisecond
 		tx.renewals = append(tx.renewals, renewal{timer, ttl})
 	}
@@ -57,7 +61,8 @@ func (s *sparedLeases) add(id uint64, renewals []renewal) {
 		if s.waiting == nil {
 			s.waiting = map[string]time.Duration{}
 		}
-		if s.waiting[string(r.timer)] = max(r.ttl, leastSpared); isEtcdTimer(r.timer) {
+		s.waiting[string(r.timer)] = max(r.ttl, leastSpared)
+		if isEtcdTimer(r.timer) {
 			s.waiting[etcdTimers] = leastSpared
 		}
 	}
@@ -90,9 +95,13 @@ func (s *sparedLeases) has(timer []byte, grace time.Duration) bool {
 	defer s.mu.Unlock()
 	has := func(timer string) bool {
 		until, known := s.until[timer]
-		return s.waiting[timer] > 0 || known && time.Since(until) < grace
+		stillSpared := known && time.Since(until) < grace
+		return s.waiting[timer] > 0 || stillSpared
 	}
-	return has(string(timer)) || isEtcdTimer(timer) && has(etcdTimers)
+	if has(string(timer)) {
+		return true
+	}
+	return isEtcdTimer(timer) && has(etcdTimers)
 }
 
 // prune forgets the leases that no grace covers any more, and reports whether any are left.

@@ -43,7 +43,8 @@ func (p *Proposer) stage(ctx context.Context, l *long, oldTrees map[tree.ID]bool
 			if err != nil {
 				return err
 			}
-			releases, leaves = append(releases, effect{key: holder, deleted: true}), leaves[n:]
+			releases = append(releases, effect{key: holder, deleted: true})
+			leaves = leaves[n:]
 		}
 	}
 	// The deletions come first, because the command's own trash may have the same keys.
@@ -69,10 +70,12 @@ func takeLeaves(e *entry, oldTrees map[tree.ID]bool) map[tree.ID][]effect {
 	trees := map[tree.ID][]effect{}
 	e.effects = slices.DeleteFunc(e.effects, func(ef effect) bool {
 		id, ok := newLeaf(&ef)
-		if ok = ok && sizes[id] >= threshold.Bytes(leastStagedBytes); ok {
-			trees[id], e.size = append(trees[id], ef), e.size-ef.bytes()
+		goesAhead := ok && sizes[id] >= threshold.Bytes(leastStagedBytes)
+		if goesAhead {
+			trees[id] = append(trees[id], ef)
+			e.size -= ef.bytes()
 		}
-		return ok
+		return goesAhead
 	})
 	return trees
 }
@@ -84,7 +87,8 @@ func (p *Proposer) stageLeaves(ctx context.Context, l *long, leaves []effect, si
 		trash.Add(leaves[i].key, leaves[i].value)
 	}
 	key, value := trash.Record()
-	if l.freeze(key); l.failed() != nil {
+	l.freeze(key)
+	if l.failed() != nil {
 		return "", l.failed()
 	}
 	errs := p.Propose(ctx, 1, int64(size), func(tx *Tx, _ int) {
@@ -92,7 +96,9 @@ func (p *Proposer) stageLeaves(ctx context.Context, l *long, leaves []effect, si
 			tx.overlay.set(tx.entry, leaf)
 		}
 		tx.overlay.set(tx.entry, effect{key: keyString(key), value: value, kind: keyspace.Trash})
-		tx.grows, tx.admitted, tx.stages = true, true, true
+		tx.grows = true
+		tx.admitted = true // the command must not hold up its own write to the frozen trash
+		tx.stages = true
 	})
 	switch {
 	case errs == nil:

@@ -1,5 +1,9 @@
 package propose
 
+// The engine counts only applied keys, so a Tx corrects these counts by the pending effects. Each
+// key must count once, although the engine may apply an effect at any time. So a Tx compares each
+// effect with what the engine has, and starts again if an entry was applied meanwhile.
+
 import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
@@ -23,7 +27,8 @@ func (tx *ReadTx) KeysByDatabase() [keyspace.Databases]int { return keysByDataba
 // KeysByDatabase counts the keys of each database, including expired ones that are not removed yet.
 func (tx *Tx) KeysByDatabase() (keys [keyspace.Databases]int) {
 	tx.atOneEntry(func() {
-		if clear(keys[:]); tx.overlay.cleared == nil {
+		clear(keys[:])
+		if tx.overlay.cleared == nil {
 			keys = keysByDatabase(tx.store)
 		}
 		for db := range keys {
@@ -47,12 +52,20 @@ func (tx *Tx) KeysByDatabase() (keys [keyspace.Databases]int) {
 // flushed may count as visible.
 func (tx *Tx) CountKeys() (c bitcask.KeyCount) {
 	tx.atOneEntry(func() {
-		if c = (bitcask.KeyCount{}); tx.overlay.cleared == nil {
+		c = bitcask.KeyCount{}
+		if tx.overlay.cleared == nil {
 			c = tx.store.CountKeys()
 		}
-		all, reserved, rule := c.Visible+c.Hidden, c.Hidden+c.Strays, keyspace.RuleOf(tx.has)
+		all := c.Visible + c.Hidden
+		reserved := c.Hidden + c.Strays
+		rule := keyspace.RuleOf(tx.has)
 		tx.eachChange(has(tx.store), func(key []byte, change int) {
-			if all += change; keyspace.Reserved(key) && (!rule.Whole || !rule.Counts(key)) {
+			all += change
+			if !keyspace.Reserved(key) {
+				return
+			}
+			visible := rule.Whole && rule.Counts(key)
+			if !visible {
 				reserved += change
 			}
 		})
@@ -80,10 +93,12 @@ func (tx *Tx) atOneEntry(count func()) {
 func (tx *Tx) eachChange(stored func(key []byte) bool, fn func(key []byte, change int)) {
 	for key, p := range tx.overlay.keys {
 		key := []byte(key)
-		switch deleted, stored := p.entry.effects[p.i].deleted, tx.overlay.cleared == nil && stored(key); {
-		case deleted && stored:
+		deleted := p.entry.effects[p.i].deleted
+		inEngine := tx.overlay.cleared == nil && stored(key)
+		switch {
+		case deleted && inEngine:
 			fn(key, -1)
-		case !deleted && !stored:
+		case !deleted && !inEngine:
 			fn(key, 1)
 		}
 	}

@@ -3,6 +3,9 @@ package propose
 // All writes wait while the proposer waits for the disk. So while the store is cold, operations are
 // first given a dry run: they run on their caller's goroutine, and their effects are dropped.
 //
+// A dry run only fills the page cache. It proposes nothing, so it may see a state that never
+// existed, and may stop at any point.
+//
 // A dry run takes a record that is not cached for a missing one, notes its key, and goes on. So
 // one round finds all reads that don't depend on each other. The disk then reads these at the same
 // time, and the operations that may need more run again.
@@ -28,29 +31,38 @@ const (
 	dryRunValueBytes = 2 << 20                 // of all values that an operation reads, and of one that it writes
 )
 
-// dryRun is the engine of a dry run. It hides the methods by which a transaction
-// reports damage, or asks for a feature level.
+// dryRun wraps the engine, so that a read notes a miss instead of waiting for the disk. It hides
+// the methods by which a transaction reports damage, or asks for a feature level.
 type dryRun struct {
 	pagedEngine
 	plan txenv.DryRun
+	// work is how long the finished rounds have evaluated.
 	work time.Duration
 
-	loaded  map[string]bool // the records that were not cached; false for those of this round
-	missing [][]byte        // of this round
-	bytes   int
+	// loaded has the keys of all missed records. The value is false for those of this round.
+	loaded map[string]bool
+	// missing has the keys that this round has missed.
+	missing [][]byte
+	// bytes is the size of all missed records.
+	bytes int
 	// replaced has, for a key, the first operation that deletes it or puts a string there.
 	// Later operations will not read the stored value.
-	replaced   map[string]int
-	rounds, op int // the rounds that have ended, and the present operation
-	// missed: the present operation has missed a record. deep: that record may lead to others.
+	replaced map[string]int
+	// rounds counts the rounds that have ended.
+	rounds int
+	// op is the number of the present operation.
+	op int
+	// missed says that the operation has missed a record, and deep that this may lead to others.
 	missed, deep bool
-	room         int // bytes that it may still read
+	// room is how many bytes the operation may still read.
+	room int
 
 	tx       Tx
 	entry    entry
 	counters Counters
 }
 
+// prefetch does the dry run of a plan, in as many rounds as its limits allow.
 func prefetch(ctx context.Context, store WholeEngine, plan txenv.DryRun) {
 	paged, ok := store.(pagedEngine)
 	if !ok {
@@ -98,7 +110,7 @@ func (r *dryRun) round(ctx context.Context, open []int) (again []int) {
 		if r.rounds == 0 && r.plan.Report != nil {
 			r.plan.Report(i, r.missed)
 		}
-		if r.deep || r.missed && (r.plan.OneKey == nil || !r.plan.OneKey(i)) {
+		if r.mayNeedMore(i) {
 			again = append(again, i)
 		}
 		if slow { // the proposer will stop here too
@@ -108,11 +120,24 @@ func (r *dryRun) round(ctx context.Context, open []int) (again []int) {
 	return again
 }
 
+// mayNeedMore reports whether operation i, which has just run, may read further records once it has
+// those that it missed.
+func (r *dryRun) mayNeedMore(i int) bool {
+	if r.deep {
+		return true
+	}
+	if !r.missed {
+		return false
+	}
+	return r.plan.OneKey == nil || !r.plan.OneKey(i)
+}
+
 // evaluate runs an operation as an attempt that is never kept, so nothing of Tx.Later happens.
 func (r *dryRun) evaluate(i int) (slow bool) {
 	tx := &r.tx
 	r.op = i
-	r.missed, r.deep, r.room = false, false, dryRunValueBytes
+	r.missed, r.deep = false, false
+	r.room = dryRunValueBytes
 	tx.overlay.begin()
 	tx.beginOp()
 	tx.attempt = attempt{active: true, nextLook: freeSteps}
@@ -132,7 +157,8 @@ func (r *dryRun) evaluate(i int) (slow bool) {
 func (r *dryRun) noteReplaced() {
 	for i := range r.entry.effects {
 		e := &r.entry.effects[i]
-		if !e.deleted && e.kind != keyspace.String || keyspace.IsNode(e.key) {
+		replaces := e.deleted || e.kind == keyspace.String
+		if !replaces || keyspace.IsNode(e.key) {
 			continue
 		}
 		if r.replaced == nil {
@@ -188,7 +214,10 @@ func (r *dryRun) Read(key []byte, maxBytes int) ([]byte, bitcask.Item, error) {
 // ReadCached returns ErrNotFound for all that cannot be read now.
 func (r *dryRun) ReadCached(key []byte, maxBytes int) ([]byte, bitcask.Item, error) {
 	value, it, err := r.pagedEngine.ReadCached(key, maxBytes)
-	if by, replaced := r.replaced[string(key)]; replaced && by < r.op && (err != nil || it.Kind != keyspace.String) {
+	by, replaced := r.replaced[string(key)]
+	replacedEarlier := replaced && by < r.op
+	cachedString := err == nil && it.Kind == keyspace.String
+	if replacedEarlier && !cachedString {
 		return nil, bitcask.Item{}, bitcask.ErrNotFound
 	}
 	if err == nil {
@@ -202,7 +231,8 @@ func (r *dryRun) ReadCached(key []byte, maxBytes int) ([]byte, bitcask.Item, err
 
 func (r *dryRun) noteMiss(key []byte, it bitcask.Item) {
 	loaded, known := r.loaded[string(key)]
-	if loaded || len(r.loaded) == dryRunRecords || r.bytes > dryRunBytes {
+	atLimit := len(r.loaded) == dryRunRecords || r.bytes > dryRunBytes
+	if loaded || atLimit {
 		return
 	}
 	if !known {

@@ -1,8 +1,12 @@
 package propose
 
+// A database may have too many keys to delete in one entry, so its records stay for a while after a
+// flush. But a flushed key must never return (I19).
+//
 // A flush writes a marker, which makes the older records of its scope stale (package keyspace).
 // Once the marker is applied, the engine shows them as expired. Until then, Tx does. So whatever
-// removes an expired key removes a stale one too, with its nodes and its place in a lease.
+// removes an expired key removes a stale one too, with its nodes and its place in a lease. The
+// sweep deletes a marker only after all records that it has made stale.
 
 import (
 	"bytes"
@@ -20,7 +24,8 @@ import (
 // Flush deletes all records of a scope, in a time that does not depend on their number. It needs
 // feature level 2. As with Clear, the operation must begin its entry.
 func (tx *Tx) Flush(scope keyspace.Scope) error {
-	tx.cleared, tx.overlay.flushedBy = true, tx.entry
+	tx.cleared = true
+	tx.overlay.flushedBy = tx.entry
 	// A marker does not cover the records of its own entry, and the overlay does not know stale
 	// effects. So the pending keys are deleted one by one.
 	var pending [][]byte
@@ -50,7 +55,8 @@ func (o *overlay) flushing(scope keyspace.Scope) bool {
 }
 
 // flushes reports whether a pending marker covers the engine's record of a key. The key must have
-// no pending effect. Then the record is older than the marker, even if the marker is applied by now.
+// no pending effect. Then the record is older than the marker, even if the marker is applied by
+// now.
 func (o *overlay) flushes(key []byte) bool {
 	if o.flushedBy == nil {
 		return false
@@ -99,37 +105,52 @@ func (p *Proposer) sweepFlushed(ctx context.Context, pause time.Duration) {
 // stalePass is one pass over all keys of the engine. A record that was stale at its beginning is
 // met, unless somebody else removes it. So the markers of that time are not needed after the pass.
 type stalePass struct {
-	markers keyspace.Flushes // those at the beginning
+	// markers has the versions of the markers at the beginning of the pass.
+	markers keyspace.Flushes
 	cursor  uint64
-	failed  bool // a step has failed, so the pass proves nothing
+	// failed says that a step has failed. Stale records may be left, so the markers must stay.
+	failed bool
 }
 
 // step removes some stale records, and reports whether the next step may follow at once. After a
 // failure the pass goes on, so that a record that cannot be removed keeps no others.
 func (s *stalePass) step(ctx context.Context, p *Proposer) (more bool) {
 	if s.cursor == 0 {
-		if *s = (stalePass{markers: p.markers()}); s.markers == (keyspace.Flushes{}) {
+		*s = stalePass{markers: p.markers()}
+		if s.markers == (keyspace.Flushes{}) {
 			return false
 		}
 	}
-	var keys [][]byte
-	size := 0
-	for more := true; more; more = s.cursor != 0 && len(keys) < staleStep && size < threshold.Bytes(staleStepBytes) {
-		s.cursor = p.store.ScanKeys(s.cursor, staleStep/8, func(key []byte, it bitcask.Item) {
-			if it.ExpireAt == bitcask.Flushed {
-				keys, size = append(keys, bytes.Clone(key)), size+len(key)
-			}
-		})
-	}
+	keys, size := s.findStale(p.store)
 	p.prefetchSweep(ctx, len(keys), func(tx *Tx, i int) { tx.Lookup(keys[i]) })
-	if len(keys) > 0 && p.Propose(ctx, 1, int64(size), func(tx *Tx, _ int) { tx.removeStale(keys) }) != nil {
-		s.failed = true
-		return false
+	if len(keys) > 0 {
+		errs := p.Propose(ctx, 1, int64(size), func(tx *Tx, _ int) { tx.removeStale(keys) })
+		if errs != nil {
+			s.failed = true
+			return false
+		}
 	}
-	if s.cursor == 0 && !s.failed {
+	removedAll := s.cursor == 0 && !s.failed
+	if removedAll {
 		p.Propose(ctx, 1, 0, func(tx *Tx, _ int) { tx.removeMarkers(&s.markers) }) // or else after the next pass
 	}
 	return s.cursor != 0
+}
+
+// findStale advances the cursor until it has the keys for one step, or the pass is at its end.
+func (s *stalePass) findStale(store WholeEngine) (keys [][]byte, size int) {
+	for {
+		s.cursor = store.ScanKeys(s.cursor, staleStep/8, func(key []byte, it bitcask.Item) {
+			if it.ExpireAt == bitcask.Flushed {
+				keys = append(keys, bytes.Clone(key))
+				size += len(key)
+			}
+		})
+		more := s.cursor != 0 && len(keys) < staleStep && size < threshold.Bytes(staleStepBytes)
+		if !more {
+			return keys, size
+		}
+	}
 }
 
 // markers returns the versions of the markers that are applied.
@@ -151,7 +172,8 @@ func (tx *Tx) removeStale(keys [][]byte) {
 		tx.cleared = true // so the operation is evaluated again, at the beginning of the next entry
 		return
 	}
-	tx.entry.closed, tx.entry.sweeps = true, true
+	tx.entry.closed = true
+	tx.entry.sweeps = true
 	grows := tx.grows
 	tx.Note(note.Note{Kind: note.Sweep})
 	tx.grows = grows

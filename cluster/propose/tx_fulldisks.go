@@ -1,7 +1,11 @@
 package propose
 
-// This file decides which operations full disks accept. As the log's reserve shrinks, they refuse
-// renewals first, then deletions, and at last the empty entries that reads of expired keys need.
+// On full disks, users must still be able to delete keys, and holders should keep their locks. But
+// these writes need room in the log too, which they take from its reserve. Renewals free nothing,
+// so they must never use up the room that deletions need.
+//
+// Full disks therefore refuse growth at once. As the reserve shrinks, they refuse renewals first,
+// then deletions, and at last the empty entries that reads of expired keys need.
 
 import (
 	"github.com/raftcask/raftcask/bitcask"
@@ -64,5 +68,6 @@ func (tx *Tx) hideExpired(key []byte, expireAt int64) {
 func (tx *Tx) needsOnlyTime() bool {
 	env := txenv.Find(tx)
 	hid := tx.keepsExpired() && env.OnlyReads && tx.hidExpired
-	return (hid || env.LogsTime) && len(tx.overlay.undo) == 0
+	needsTime := hid || env.LogsTime
+	return needsTime && len(tx.overlay.undo) == 0
 }

@@ -31,14 +31,15 @@ const (
 // garbage adds up what the leader is about to delete by itself, until that is a backlog.
 type garbage struct {
 	store WholeEngine
-	// What is missing for a backlog:
+	// bytes and trees count down. The garbage is a backlog when either reaches zero.
 	bytes int64
 	trees int
 }
 
 // hasBacklog reports whether flushed keys, dead collections and expired keys are worth a wait.
 func (tx *Tx) hasBacklog() bool {
-	m, store := &tx.memory, tx.engine()
+	m := &tx.memory
+	store := tx.engine()
 	for scope := range keyspace.Scopes {
 		if tx.overlay.flushing(scope) && !tx.cleared { // its size is known only when it is applied
 			return true
@@ -121,7 +122,8 @@ func (tx *Tx) historyMakesRoom(g *growth) bool {
 		return false
 	}
 	history := mvcc.History(state) * versionBytes
-	if history <= 0 || !g.etcd && history < m.limit/historyShare {
+	worthWaiting := g.etcd || history >= m.limit/historyShare
+	if history <= 0 || !worthWaiting {
 		return false
 	}
 	return m.room <= 0 || g.bytes <= m.room+history

@@ -1,6 +1,7 @@
 package propose
 
-// This file estimates what an operation adds to the index.
+// The limit on memory (tx_memory.go) must know what an operation adds to the index before the
+// operation is applied. This file estimates that: it compares each changed key before and after.
 
 import (
 	"bytes"
@@ -55,12 +56,17 @@ func (p presence) bytes(key string) int64 {
 
 // growth is what an operation does to the index. Deletions count negatively.
 type growth struct {
-	bytes      int64
-	records    int64 // the part of bytes that is not for expiry times
-	tombstones int64 // the part of bytes that notes the deletion of etcd's keys
-	deletesKey bool  // of a client
-	trash      bool  // it leaves a record of trash
-	etcd       bool  // it changes etcd's keys
+	bytes int64
+	// records is the part of bytes that is not for expiry times.
+	records int64
+	// tombstones is the part of bytes that notes the deletion of etcd's keys.
+	tombstones int64
+	// deletesKey says that the operation deletes a client's key.
+	deletesKey bool
+	// trash says that the operation leaves a record of trash.
+	trash bool
+	// etcd says that the operation changes etcd's keys.
+	etcd bool
 }
 
 func (tx *Tx) growth() (g growth) {
@@ -72,7 +78,10 @@ func (tx *Tx) growth() (g growth) {
 		g.etcd = g.etcd || strings.HasPrefix(key, keyspace.EtcdPrefix)
 		switch {
 		case e.deleted:
-			g.deletesKey = g.deletesKey || before != absent && !e.expired && !e.stale && isClientKey(key)
+			wasLive := before != absent && !e.expired && !e.stale
+			if wasLive && !g.deletesKey {
+				g.deletesKey = isClientKey(key)
+			}
 		case e.kind == keyspace.Trash:
 			g.trash = true
 		case before == absent && mvcc.IsTombstone(key, e.value):
@@ -86,9 +95,11 @@ func (tx *Tx) growth() (g growth) {
 // presenceBefore returns the keys that the operation has changed, each as it was before. So the
 // earliest step on a key decides.
 func (tx *Tx) presenceBefore() map[string]presence {
-	steps, effects := tx.overlay.undo, tx.entry.effects
+	steps := tx.overlay.undo
+	effects := tx.entry.effects
 	before := map[string]presence{}
-	for i, added := len(steps)-1, len(effects); i >= 0; i-- {
+	added := len(effects)
+	for i := len(steps) - 1; i >= 0; i-- {
 		switch u := &steps[i]; u.kind {
 		case undoChange:
 			before[u.old.key] = u.old.presence()

@@ -8,19 +8,25 @@ import (
 
 // lastWrites remembers which entry last wrote to a key. WATCH needs it for keys that don't exist,
 // because the engine has no version of them. Keys share slots by their hash, so writes to two other
-// keys may make a quiet one look changed. Only the proposer's goroutine uses it.
+// keys may make a quiet one look changed. But a changed key never looks quiet.
+//
+// Only the proposer's goroutine writes to it, and holds Proposer.mu then. A long command reads it
+// under that lock.
 type lastWrites struct {
-	seed  maphash.Seed
-	since uint64      // index of an entry; nothing is known about older ones
-	last  []writeSlot // nil until the first entry
+	seed maphash.Seed
+	// since is the index of an entry. Only the writes after that entry are known.
+	since uint64
+	// last is nil until the first write.
+	last []writeSlot
 }
 
 // writeSlot tells the key that was written last from the other keys of its slot. Otherwise one busy
 // key would abort every transaction that watches one of the others.
 type writeSlot struct {
-	hash   uint64 // of the key that was written last
-	index  uint64 // the last entry that wrote that key
-	others uint64 // the last entry that wrote any other key
+	// hash is that of the key that was written last, and index is the entry that wrote it.
+	hash, index uint64
+	// others is the index of the last entry that wrote any other key.
+	others uint64
 }
 
 // historySize is the number of slots, 24 bytes each. At 50,000 writes a second, and with 2 ms
@@ -52,7 +58,8 @@ func (h *lastWrites) noteKey(key string, index uint64) {
 	hash := maphash.String(h.seed, key)
 	slot := &h.last[hash%historySize]
 	if slot.hash != hash {
-		slot.hash, slot.others = hash, slot.index
+		slot.hash = hash
+		slot.others = slot.index
 	}
 	slot.index = index
 }

@@ -43,7 +43,8 @@ func (tx *Tx) noteLock(key []byte, old command.Meta) *lock {
 		return nil
 	}
 	expires := old.ExpireAt != 0 || tx.renews
-	if !expires || old.ValueLen > maxLockBytes || !isClientKey(keyString(key)) {
+	mayBeLock := expires && old.ValueLen <= maxLockBytes && isClientKey(keyString(key))
+	if !mayBeLock {
 		return nil
 	}
 	holder, _, found, err := tx.Get(key)
@@ -68,7 +69,8 @@ func (l *lock) isRenewedBy(e *effect) bool {
 // notice if it has seen only the value. The key must then not end any earlier.
 func (tx *Tx) onlyProlongs(key string) bool {
 	l := tx.locks[key]
-	if l == nil || !l.original || l.ExpireAt == 0 {
+	hadExpiry := l != nil && l.original && l.ExpireAt != 0
+	if !hadExpiry {
 		return false
 	}
 	if l.Kind&keyspace.HasNodes != 0 { // a node can change while its head stays the same
@@ -81,7 +83,8 @@ func (tx *Tx) onlyProlongs(key string) bool {
 // lendReserve lets the write of a lock use the room that full disks keep for renewals, subject to
 // keepsHolders. It returns false if the write must count as growth instead. l may be nil.
 func (tx *Tx) lendReserve(l *lock) bool {
-	if l == nil || tx.full != bitcask.RoomForDeletes || tx.entry.clears {
+	needsReserve := l != nil && tx.full == bitcask.RoomForDeletes && !tx.entry.clears
+	if !needsReserve {
 		return false
 	}
 	l.usesReserve = true
@@ -92,7 +95,10 @@ func (tx *Tx) lendReserve(l *lock) bool {
 func (l *leading) MayRenew(key []byte) bool {
 	tx := (*Tx)(l)
 	old, found := tx.Lookup(key)
-	return found && tx.lendReserve(tx.noteLock(key, old))
+	if !found {
+		return false
+	}
+	return tx.lendReserve(tx.noteLock(key, old))
 }
 
 // keepsHolders reports whether each lock of lendReserve is renewed or gone. Its expiry may be
@@ -100,7 +106,8 @@ func (l *leading) MayRenew(key []byte) bool {
 func (tx *Tx) keepsHolders() bool {
 	for key, l := range tx.locks {
 		e, _, _ := tx.overlay.find([]byte(key))
-		if !l.usesReserve || e == nil || e.deleted {
+		written := e != nil && !e.deleted
+		if !l.usesReserve || !written {
 			continue
 		}
 		// A collection may also lose members. If it gains any, its command calls NoteGrowth.

@@ -1,5 +1,8 @@
 package propose
 
+// Published messages and keyspace events must reach all nodes in the order of the writes, but they
+// change no key. So they travel as notes, in the extension of the Raft entry (package note).
+
 import (
 	"time"
 
@@ -51,7 +54,10 @@ func (tx *Tx) notify(class note.Setting, event string, stored []byte) {
 }
 
 // SetWriter says which client makes the next changes; 0 stands for any.
-func (tx *Tx) SetWriter(writer uint64) { tx.overlay.writer, tx.entry.writers = writer, true }
+func (tx *Tx) SetWriter(writer uint64) {
+	tx.overlay.writer = writer
+	tx.entry.writers = true
+}
 
 // maxWriterBytes limits the notes about writers in an entry. Without such a note, a client merely
 // hears of its own write.
@@ -66,7 +72,9 @@ func (e *entry) noteWriters() {
 	for i := range e.effects {
 		ef := &e.effects[i]
 		writer := ef.writer
-		if before, seen := writers[ef.key]; seen && before != writer || ef.expired {
+		before, seen := writers[ef.key]
+		severalWriters := seen && before != writer
+		if severalWriters || ef.expired {
 			writer = 0
 		}
 		writers[ef.key] = writer

@@ -1,6 +1,7 @@
 package propose
 
-// This file has what strings in pieces need of a transaction.
+// A large bitmap is stored as a head and pieces, so that setting a bit does not rewrite all of it.
+// A read must never mix pieces of different versions, so it takes them from one read snapshot.
 
 import (
 	"fmt"

@@ -24,7 +24,7 @@ var longChanges = []change{
 	}},
 	// Writes fail, or miss its effects, while the last entry of a long command is applied.
 	{"slow-apply-fails-others", "cluster/propose TestSlowLastEntryOfALongCommandFailsNobody", `its time was over`, edits{
-		{"cluster/propose/long.go", `case time.Since(c.stillFrom) < longestStandstill:`, `case false:`},
+		{"cluster/propose/long_commit.go", `case time.Since(c.stillFrom) < longestStandstill:`, `case false:`},
 	}},
 	// WATCH misses a key that was created and deleted while the transaction ran.
 	{"long-transaction-misses-writes", "cluster/propose TestWatchSeesWritesBesideALongCommand", `key of another: false`, edits{
@@ -32,7 +32,7 @@ var longChanges = []change{
 	}},
 	// A long command is proposed after its client was told UNKNOWN.
 	{"long-command-outlives-its-deadline", "cluster/propose TestLongCommandIsNotProposedAfterItsDeadline", `applied after its client was told UNKNOWN: true`, edits{
-		{"cluster/propose/long.go", `if !now.Before(deadline) {`, `if false {`},
+		{"cluster/propose/long_commit.go", `if !now.Before(deadline) {`, `if false {`},
 	}},
 	// A follower's next message on a slot does not end the long command that it has given up.
 	{"settled-long-command-goes-on", "cluster/propose TestLongCommandEndsWithoutATrace", `settled: its keys are still frozen`, edits{
@@ -56,7 +56,7 @@ var longChanges = []change{
 	}},
 	// Frozen keys that have expired keep the sweep from all others.
 	{"frozen-keys-block-the-sweep", "cluster/propose TestKeyThatALongCommandKeepsNeverVanishes", `keep the sweep from another`, edits{
-		{"cluster/propose/long_frozen.go", `return len(l.frozen.unswept)`, `return 0`},
+		{"cluster/propose/expiry_held.go", `return len(l.frozen.unswept)`, `return 0`},
 	}},
 	// The leaves of an old tree go ahead, and after a failure the collector deletes their successors.
 	{"old-trees-are-staged", "cluster/propose TestLargeResultGoesAheadAndNeverLeaks", `several parents|is missing`, edits{
@@ -64,7 +64,7 @@ var longChanges = []change{
 	}},
 	// The collector deletes leaves that have gone ahead.
 	{"staged-leaves-are-collected", "cluster/propose TestCollectorLeavesStagedLeavesAlone", `is missing`, edits{
-		{"cluster/propose/long_staging.go", `if l.freeze(key); l.failed() != nil {`, `if l.failed() != nil {`},
+		{"cluster/propose/long_staging.go", `l.freeze(key)`, ``},
 	}},
 	// Each long command of a follower keeps a slot, until no other write can leave.
 	{"long-commands-take-all-slots", "internal/server/executor TestManyLongCommandsOfAFollowerStopNobody", `got TRYAGAIN`, edits{

@@ -49,7 +49,7 @@ var overloadChanges = []change{
 	}},
 	// A job that full disks cannot keep is taken, and lost with the leader.
 	{"full-disks-give-up-a-job", "internal/server/executor TestJobThatFullDisksCannotKeepIsNotTaken", `GETDEL`, edits{
-		{"cluster/propose/tx_receipts.go", `tx.full != bitcask.HasRoom && tx.overlay.savepoint() > 0`, `false`},
+		{"cluster/propose/tx_receipts.go", `steps := tx.overlay.savepoint()`, `steps := 0`},
 	}},
 	// The others' links seem infinitely fast, because the probe fits into their burst.
 	{"probe-fits-into-the-burst", "internal/server TestLargeValuesDeposeNoLeaderWhoseLinksAreAsGoodAsAny", `elections`, edits{

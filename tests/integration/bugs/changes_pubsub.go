@@ -8,7 +8,7 @@ var pubsubChanges = []change{
 	}},
 	// A NOLOOP client does not hear of another's write that shares an entry with its own.
 	{"noloop-hides-others", "cluster/propose TestClientWithNoLoopHearsOfAnotherClientsWrite", `the key has one writer`, edits{
-		{"cluster/propose/tx_notes.go", `seen && before != writer || ef.expired`, `seen && before != writer && false || ef.expired`},
+		{"cluster/propose/tx_notes.go", `seen && before != writer`, `seen && before != writer && false`},
 	}},
 	// Listeners stay connected although entries have left the log before the hub has read them.
 	{"silent-gap", "internal/dispatch/pubsub TestNobodyIsLeftWithAGap", `wrong listeners are disconnected`, edits{
