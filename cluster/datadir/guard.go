@@ -26,17 +26,18 @@ const storeLock = "LOCK"
 // operation that takes a path and may change something. A node has a few of those per second.
 type Guard struct {
 	vfs.FS
-	dirOpener
+	dirsHolder
 	dir      string
 	locks    atomic.Pointer[map[string][]byte] // the line in each lock file that could be read
 	replaced atomic.Bool
 }
 
-type dirOpener = vfs.DirOpener
+// dirsHolder keeps the name of the embedded field unexported.
+type dirsHolder = vfs.DirsHolder
 
 // NewGuard guards a directory that the caller has just locked.
 func NewGuard(fs vfs.FS, dir string) *Guard {
-	g := &Guard{FS: fs, dirOpener: vfs.DirsOf(fs), dir: dir}
+	g := &Guard{FS: fs, dirsHolder: vfs.HoldDirs(fs), dir: dir}
 	g.locks.Store(&map[string][]byte{})
 	g.watch(filepath.Join(dir, dirLock))
 	return g
