@@ -14,8 +14,9 @@ import (
 //   - A request is in open until it is complete. So a deadline, a lost leadership or a shutdown can
 //     end it wherever it is.
 //
-// The limit does not refuse the writes of clients (Proposal.Patience). They would keep their memory
-// wherever they waited, and only here is the order fair.
+// The limit refuses only requests without Proposal.Patience, such as the node's own writes. Those
+// of clients have it (request.awaited): they would keep their memory wherever they waited, and only
+// here is the order fair.
 type requestQueue struct {
 	// limit is the size in bytes at which the queue is full. Large requests may use only half of it.
 	limit int64
@@ -66,7 +67,7 @@ func (q *requestQueue) add(r *request) error {
 }
 
 // take removes and returns the waiting requests, as a list linked by request.queued. The caller
-// must call q.left for each request that no longer waits.
+// must call q.left for each request once it is fully evaluated or has ended.
 func (q *requestQueue) take() *request {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -175,7 +176,7 @@ func (q *requestQueue) endOverdue(now time.Time, ahead time.Duration, reason err
 	return next
 }
 
-// abandonAll ends all requests. Nothing may be evaluated any more.
+// abandonAll ends all requests. The caller must have stopped the evaluation.
 func (q *requestQueue) abandonAll(reason error, unknown string) {
 	for _, r := range q.outstanding(time.Time{}) {
 		q.abandon(r, reason, unknown)

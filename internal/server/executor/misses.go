@@ -1,6 +1,8 @@
 package executor
 
-// This file predicts which writes will miss the page cache, so that only those get a dry run.
+// This file predicts which writes will miss the page cache, so that only those get a dry run. A dry
+// run loads a write's records into the cache before the proposer needs them. A command is warm if
+// it needs none. Its class is its name, or the script that it runs.
 //
 // The engine tells whether the keys that a command names are cached. For most commands that decides.
 // But nobody knows beforehand which nodes of a large collection, or which keys of a script, will be
@@ -19,11 +21,12 @@ import (
 )
 
 const (
-	// Dry runs end after warmStreak of them in a row without a miss, but not within warmTime of one.
+	// Dry runs end after warmStreak of them in a row without a miss, but not within warmTime after
+	// a miss.
 	warmStreak = 8
 	warmTime   = time.Second
-	// After a wait of the proposer, a class gets dry runs for warmTime and penaltyFactor times as long
-	// as the wait. So wrong predictions take only a small share of the proposer's time.
+	// After a wait of the proposer, a class gets dry runs for warmTime plus penaltyFactor times the
+	// wait. So wrong predictions take only a small share of the proposer's time.
 	penaltyFactor = 20
 	maxPenalty    = 30 * time.Second
 	// missSlots is the size of each table. Commands that share a slot are only predicted less well.
@@ -41,7 +44,7 @@ type missHistory struct {
 
 type classHistory struct {
 	// A script need not read the keys that it names. So its calls with an uncached key can prove warm
-	// too, but apart from the others.
+	// too. They are counted separately.
 	cached, uncached streak
 	penaltyEnd       time.Duration
 }

@@ -147,6 +147,7 @@ func (r remote) ask(ctx context.Context, req []byte, slow func()) ([]byte, error
 				slow()
 			}
 			now, _, _, _ := r.group.Leader()
+			// A stalled leader counts too, because the end of its stall is not announced.
 			return now != "" && now != id
 		})
 		if replaced {

@@ -34,11 +34,12 @@ import (
 const (
 	// successorDelay is how long a renewal waits at its leader before it watches for a new one.
 	successorDelay = 100 * time.Millisecond
-	// renewalTime is added to the try of a renewal with a short budget. It must cover two syncs, each
-	// as long as the longest such budget (7 s), although the leader gets only nine tenths of a
-	// forwarded try.
+	// renewalTime is added to the try of a renewal with a short budget. A renewal waits for the
+	// running sync and for its own. With this addition, a try covers two syncs of 7 s, even if it
+	// is forwarded and the leader gets only nine tenths of it.
 	renewalTime = 15 * time.Second
-	// slackInterval is the time between two looks at the slack, once such a renewal is late.
+	// slackInterval is the time between two looks at the slack, once such a renewal is late. The
+	// slack is the extra time that slow disks and distant nodes need at present.
 	slackInterval = 50 * time.Millisecond
 )
 
@@ -68,12 +69,13 @@ func (e *Executor) renewAsLeader(ctx context.Context, calls []command.Call, budg
 	return replies, taken
 }
 
-// repeatRenewals tries renewals again, until a leader answers all those that the first try has
-// replies for. If no leader does that in time, it returns the replies of the first try.
+// repeatRenewals tries renewals again, until a leader answers as many as the first try did, which
+// may have ended before the last call. If no leader does that in time, it returns the replies of
+// the first try.
 func (e *Executor) repeatRenewals(ctx context.Context, calls []command.Call, budget *wait.Budget, replies []command.Reply) []command.Reply {
 	stop := budget.Client.Watch()
 	defer stop()
-	// The next leader is known already, so a refusal that outlasts an election is final.
+	// The next leader is elected, but may not serve yet. It gets the time of one more election.
 	holdTime := budget.Spent() + wait.Election + e.remote.load.Slack()
 	budget.Retry(ctx, func() time.Duration { return holdTime }, func() bool {
 		again, _ := e.try(ctx, calls, budget)
