@@ -44,10 +44,10 @@ func (e *exam) members() string {
 		case n.Role == cluster.RoleUnreachable && slices.ContainsFunc(e.nodes, heals): // its successor has the finding
 		case n.Role == cluster.RoleUnreachable && e.Leader == "":
 			e.add(Action, n.ID, cmp.Or(n.Problem, "does not answer")+"; not checked further",
-				reachAdvice(n)+` If it is lost for good, and the others elect no leader, see "raftcask recover --help".`)
+				e.reachAdvice(n)+` If it is lost for good, and the others elect no leader, see "raftcask recover --help".`)
 		case n.Role == cluster.RoleUnreachable:
 			e.add(Action, n.ID, cmp.Or(n.Problem, "does not answer")+"; not checked further",
-				reachAdvice(n)+` If it is lost for good, start a new one with --join, and run "raftcask cluster replace OLD NEW".`)
+				e.reachAdvice(n)+` If it is lost for good, start a new one with --join, and run "raftcask cluster replace OLD NEW".`)
 		case n.Recovered != "":
 			e.add(Action, n.ID, `"raftcask recover" has made cluster `+n.Recovered+" from this one",
 				"Only one of the two may go on. Stop the nodes of the other, and let them join with empty directories.")
@@ -67,11 +67,17 @@ func (e *exam) members() string {
 	return "all are ready and up to date"
 }
 
-// reachAdvice returns what to do about a node that does not answer.
-func reachAdvice(n *cluster.Status) string {
+// reachAdvice returns what to do about a node that does not answer. If several do not, it names no
+// address, so that they share one finding.
+func (e *exam) reachAdvice(n *cluster.Status) string {
 	const advice = "Start the node, or mend the network to its peer port."
 	if n.PeerAddr == "" {
 		return advice
+	}
+	for _, other := range e.nodes {
+		if other.ID != n.ID && other.Role == cluster.RoleUnreachable {
+			return advice + " If it advertises a wrong address, set its --peer-addr or --peer-advertise."
+		}
 	}
 	return advice + " If " + n.PeerAddr + " is the wrong address, set its --peer-addr or --peer-advertise."
 }
