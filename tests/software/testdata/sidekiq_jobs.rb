@@ -49,7 +49,7 @@ if $PROGRAM_NAME == __FILE__
   $stdin.each_line(chomp: true) do |id|
     id.include?("later") ? Job.perform_in(1, id) : Job.perform_async(id)
     puts id
-  rescue Redis::BaseError, OpenSSL::SSL::SSLError => e
+  rescue Redis::BaseError, OpenSSL::SSL::SSLError, SystemCallError => e
     puts "failed: #{e.inspect}"
   end
 
