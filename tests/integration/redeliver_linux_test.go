@@ -112,6 +112,33 @@ func TestJobReturnsIfItsClientHasLeftBeforeTheReply(t *testing.T) {
 	}
 }
 
+// redis-rb 4 ends only TLS at a timeout. After a partition, that end can arrive behind the reply.
+func TestJobReturnsIfTheEndOfTLSCrossesItsReply(t *testing.T) {
+	t.Parallel()
+	_, dial := startWithSocket(t, "tls")
+	other := dial()
+	other.send("RPUSH", "queue:a", "closed", "closed below TLS", "closed in turn", "unread").read()
+	closing := dial().send("LPOP", "queue:a")
+	closing.read()
+	_ = closing.conn.Close()
+
+	abrupt := dial().send("LPOP", "queue:a")
+	abrupt.read()
+	_ = abrupt.socket.Close()
+
+	polite := dial().send("LPOP", "queue:a")
+	polite.read()
+	polite.closeOwnSide()
+	_, _ = io.ReadAll(polite.conn)
+	_ = polite.socket.Close()
+
+	leaving := dial().send("LPOP", "queue:a")
+	_, _ = io.ReadFull(leaving.socket, make([]byte, 1))
+	leaving.closeOwnSide()
+	wantReply(t, other.send("BLPOP", "queue:a", "30").read(), "unread")
+	wantReply(t, other.send("LLEN", "queue:a").read(), ":0")
+}
+
 func TestJobReturnsIfItsClientHasQuitWhileTheNodeWasFrozen(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"tcp", "tls", "unix", "not accepted yet"} {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"os"
 	"time"
 
 	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
@@ -19,6 +20,9 @@ const halfCloseTime = 250 * time.Millisecond
 
 // oneShotTime is how long a tool like netcat needs to connect, log in, and get its job.
 const oneShotTime = time.Second
+
+// socketCloseTime is how long a client may take to close its socket after the end of TLS.
+const socketCloseTime = 500 * time.Millisecond
 
 // workerKeepAlive gives a silent machine as long as keepAlive does. But it finds the connections that
 // a machine has forgotten before a job returns, so that the job need not try them one by one.
@@ -95,5 +99,35 @@ func (c *session) endDeliveries(err error) {
 	case err == nil, errors.Is(err, io.EOF), c.failed != nil:
 		end = redeliver.Closed
 	}
+	if secure, ok := c.conn.Conn.(*tls.Conn); ok && end == redeliver.Closed {
+		c.deliveries.SessionEnded(func() bool {
+			err := c.awaitSocketEnd(secure)
+			if errors.Is(err, native.ErrReset) {
+				end = redeliver.Reset
+			}
+			return errors.Is(err, os.ErrDeadlineExceeded)
+		})
+	}
 	c.deliveries.Close(c.srv.ctx, end)
+}
+
+// awaitSocketEnd returns nil unless the client has ended its TLS session. Then it returns how the
+// socket below ends, or os.ErrDeadlineExceeded if that stays open.
+func (c *session) awaitSocketEnd(secure *tls.Conn) error {
+	if err := c.conn.inputEnd(); !errors.Is(err, io.EOF) {
+		return err
+	}
+	socket := secure.NetConn()
+	await := func() error {
+		_ = socket.SetReadDeadline(time.Now().Add(socketCloseTime)) // if this fails, so does the read
+		_, err := socket.Read(make([]byte, 1))
+		return err
+	}
+	if err := await(); !errors.Is(err, os.ErrDeadlineExceeded) {
+		return err
+	}
+	// Some clients, such as Python's asyncio, wait for the node's end of the session. Those that
+	// have closed would answer it with a reset, so it is sent only now.
+	_ = secure.CloseWrite() // if this fails, so does the read
+	return await()
 }

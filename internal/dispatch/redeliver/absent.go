@@ -4,7 +4,9 @@ package redeliver
 //
 // A client that has timed out need not answer the reply with a reset. A proxy acknowledges the reply
 // in its place, and so does a socket on which only the TLS session has ended. But the node has seen
-// the end of the input first (InputEnded).
+// the end of the input first (InputEnded). After a network partition it may not have: TCP repeats
+// the pop alone, and sends the end of the session only when the reply has acknowledged the pop. So
+// that end confirms nothing unless the socket is closed too (SessionEnded).
 //
 // A machine that has forgotten a connection answers the reply with a reset. So does Jedis, after it
 // has read the job, and the kernel does not tell the two apart. Only the second kind may use up
@@ -63,6 +65,33 @@ func (c *Conn) InputEnded(mayRead bool) {
 		}
 	}
 	c.unrendered = slices.DeleteFunc(c.unrendered, func(j *job) bool { return j.state == over })
+}
+
+// SessionEnded is called before Close for a connection with TLS. If a close could confirm a job, it
+// calls staysOpen, which may wait. That reports whether the client has ended TLS but keeps its socket.
+// Such a socket sends no reset for an unread reply, so the job returns as if it had.
+func (c *Conn) SessionEnded(staysOpen func() bool) {
+	if c == nil || len(c.jobs) == 0 {
+		return
+	}
+	c.observe(c.jobs)
+	var doubtful []*job
+	c.t.mu.Lock()
+	for _, j := range c.jobs {
+		if j.state == rendered && !j.halfClosed && !j.needsCommand() {
+			j.halfClosed = true // so that the wait does not confirm it
+			doubtful = append(doubtful, j)
+		}
+	}
+	c.t.mu.Unlock()
+	if len(doubtful) == 0 || staysOpen() {
+		return
+	}
+	c.t.mu.Lock()
+	defer c.t.mu.Unlock()
+	for _, j := range doubtful {
+		j.halfClosed = false
+	}
 }
 
 // busy reports whether the client has just shown that it reads its jobs.

@@ -74,7 +74,7 @@ type job struct {
 	arrivedAt  time.Time     // zero until then
 	held       time.Duration // since then, while the cluster has worked
 	followed   bool          // the client has gone on
-	halfClosed bool          // The client's input ended before the reply; see Conn.InputEnded.
+	halfClosed bool          // The client may have left before the reply; see absent.go.
 }
 
 func (j *job) arrived() bool { return !j.arrivedAt.IsZero() }
