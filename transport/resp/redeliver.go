@@ -21,6 +21,9 @@ const halfCloseTime = 250 * time.Millisecond
 // oneShotTime is how long a tool like netcat needs to connect, log in, and get its job.
 const oneShotTime = time.Second
 
+// lastWriteTime is how long a write that does not block may take on a busy machine.
+const lastWriteTime = time.Second
+
 // socketCloseTime is how long a client may take to close its socket after the end of TLS.
 const socketCloseTime = 500 * time.Millisecond
 
@@ -57,13 +60,14 @@ func (c *session) awaitProbe() {
 
 // noteInputEnd takes the error with which the client's input has ended, or nil.
 func (c *session) noteInputEnd(err error) {
-	if err == nil {
+	if err == nil || c.deliveries == nil {
 		return
 	}
 	prompt := errors.Is(err, io.EOF) && c.isOneShot()
 	if prompt && c.saidQuit { // the client waits for the node to close
 		return
 	}
+	c.out.AwaitWrite(lastWriteTime)
 	_, secure := c.conn.Conn.(*tls.Conn) // after the end of TLS, nobody may read a socket that is open
 	c.deliveries.InputEnded(prompt && !secure)
 }
@@ -72,7 +76,7 @@ func (c *session) noteInputEnd(err error) {
 // cannot have timed out. The time of reading does not show that, because this node or the network may
 // have stood still. Only the kernel knows how long a new connection has waited to be accepted.
 func (c *session) isOneShot() bool {
-	if c.deliveries == nil || time.Since(c.created) >= oneShotTime {
+	if time.Since(c.created) >= oneShotTime {
 		return false
 	}
 	q, _ := rawtcp.SendQueueOf(c.conn.transport())

@@ -50,6 +50,7 @@ type Writer struct {
 	maxQueue int
 	memory   Memory
 	sent     *atomic.Uint64 // bytes flushed, of all connections
+	writing  atomic.Bool    // The drainer has begun a write, and has not counted it yet.
 
 	// Rendered and not flushed yet; owned by the session. buf[:sealed] is already in parts.
 	buf     []byte
@@ -276,11 +277,13 @@ func (w *Writer) drain() {
 func (w *Writer) writeParts(parts [][]byte) error {
 	for _, part := range parts {
 		for len(part) > 0 {
+			w.writing.Store(true)
 			n, err := w.conn.Write(part[:min(len(part), drainStep)])
 			part = part[n:]
 			w.mu.Lock()
 			w.queued, w.lastSign = w.queued-n, time.Now()
 			w.written += int64(n)
+			w.writing.Store(false)
 			w.memory.Take(-int64(n))
 			w.changed.Broadcast()
 			w.mu.Unlock()
@@ -321,6 +324,24 @@ func (w *Writer) Written() int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.written
+}
+
+// AwaitWrite returns when Written includes the write that is under way, or after the timeout. A
+// client can read a reply and close its connection before that write has returned.
+func (w *Writer) AwaitWrite(timeout time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	late := false
+	timer := time.AfterFunc(timeout, func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		late = true
+		w.changed.Broadcast()
+	})
+	defer timer.Stop()
+	for before := w.written; w.writing.Load() && w.written == before && !late; {
+		w.changed.Wait()
+	}
 }
 
 func (w *Writer) failure() error {
