@@ -1,17 +1,20 @@
 package client
 
-// Package native has the same calls, but the SDK would link another module with it.
+// Package native has the same system calls. They are repeated here, because importing it would add
+// a module to every program that uses the SDK.
 
 import (
 	"syscall"
 	"unsafe"
 )
 
+// errReset is the system's error for a connection that the other side has reset.
 const errReset = syscall.WSAECONNRESET
 
 var poll = syscall.NewLazyDLL("ws2_32.dll").NewProc("WSAPoll")
 
-// hangUpCheck is described in hungup_unix.go.
+// hangUpCheck returns a function that asks the system, without waiting, whether an idle connection
+// has anything to read: its end, or a farewell. If the system cannot tell, hangUpCheck returns nil.
 func hangUpCheck(conn any) func() bool {
 	sock, ok := conn.(syscall.Conn)
 	if !ok {

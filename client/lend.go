@@ -4,8 +4,9 @@ package client
 // So each node has a pool of idle connections. A connection returns to the pool only if it is like
 // a new one: no answer is due, and no transaction is open.
 //
-// A call holds one of the node's PoolSize places from lend to giveBack. A call that waits for an
-// element needs no place, and renewals have places of their own.
+// A call holds one of the node's PoolSize places from lend to giveBack. Renewals of locks and
+// leases have places of their own, and all other lanes share theirs. A blocking call, such as
+// BLPOP, needs no place: idle workers could otherwise take them all.
 
 import (
 	"errors"
@@ -31,16 +32,18 @@ func (t *topology) lend(o *operation, w way) (*conn, error) {
 	return c, err
 }
 
+// countRenewal counts the renewals that wait at a node. A spare renewal goes to the node with the
+// fewest.
 func (n *node) countRenewal(w way, delta int32) {
 	if w.lane == renewalLane {
 		n.renewals.Add(delta)
 	}
 }
 
-// lendOwn returns a connection for one call. The node has answered, so another connection to it is
-// likely to work.
+// lendOwn returns a connection for one call. The caller has picked a working connection to the
+// node, so another one is likely to work too.
 func (t *topology) lendOwn(o *operation, n *node, w way) (*conn, error) {
-	if !w.waits { // otherwise idle workers could take all places
+	if !w.waits {
 		if err := o.awaitPlace(n, w.lane); err != nil {
 			return nil, err
 		}
@@ -59,7 +62,8 @@ func (t *topology) lendOwn(o *operation, n *node, w way) (*conn, error) {
 	}
 }
 
-// awaitPlace takes one of the PoolSize places at a node. A write gives up in time, as in awaitRoom.
+// awaitPlace takes one of a lane's places at a node. A write gives up while it would still have
+// time for its answer. It then fails as not applied, instead of with an unknown outcome.
 func (o *operation) awaitPlace(n *node, l lane) error {
 	select {
 	case n.own[l] <- struct{}{}:
@@ -149,9 +153,9 @@ func (t *topology) dialFor(o *operation, n *node) error {
 		case err := <-made:
 			return err
 		case <-look:
-			elsewhere, deposed := t.leadsElsewhere(n)
+			elsewhere, deposedAt := t.leadsElsewhere(n)
 			silentAndReplaced := elsewhere && n.silent.Load()
-			if silentAndReplaced || deposed.After(began) {
+			if silentAndReplaced || deposedAt.After(began) {
 				return errReplaced
 			}
 			t.look()

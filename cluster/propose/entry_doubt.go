@@ -12,8 +12,14 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// A leader that is deposed does not know what becomes of its entries in flight. But it follows the
-// next leader, whose log tells. So it waits for that, and its clients need no receipts.
+// A deposed leader does not know whether its entries in flight will be committed. Its clients would
+// get ErrUnknown, and could not safely repeat their writes.
+//
+// An outcome is reported as certain only if the applied log proves it, and no request waits beyond
+// its deadline.
+//
+// The node now follows the next leader, so its own log soon tells. It asks Options.Fate until that
+// knows the answer. If the log cannot tell, the outcome stays unknown.
 
 // doubtLook is the time between two looks at the log.
 const doubtLook = 5 * time.Millisecond
@@ -29,8 +35,10 @@ func (p *Proposer) outcomeOf(f *proposal) error {
 	}
 	look := time.NewTicker(doubtLook)
 	defer look.Stop()
-	// The loop is bounded, because the method expire ends each request in time.
+	// The loop is bounded, because Proposer.expire ends each request in time.
 	for slices.ContainsFunc(f.entry.spans, span.waits) {
+		// This must precede Fate. Otherwise the index could pass between the two calls, and an
+		// outcome that the next look would find would count as lost.
 		last, _ := p.store.Applied()
 		passed := last >= f.future.Index()
 		applied, known := p.opts.Fate(f.future.Index(), f.entry.term, f.data)

@@ -1,12 +1,13 @@
 package propose
 
 // A database may have too many keys to delete in one entry, so its records stay for a while after a
-// flush. But a flushed key must never return (I19).
+// flush. But a flushed key must never return (I19 in ARCHITECTURE.md).
 //
-// A flush writes a marker, which makes the older records of its scope stale (package keyspace).
-// Once the marker is applied, the engine shows them as expired. Until then, Tx does. So whatever
-// removes an expired key removes a stale one too, with its nodes and its place in a lease. The
-// sweep deletes a marker only after all records that it has made stale.
+// A flush writes a marker for a scope, such as one database (package keyspace). The older records
+// of that scope are then called stale. Once the marker is applied, the engine shows them as
+// expired. Until then, Tx does. So whatever removes an expired key removes a stale one too, with
+// the members of its collection and its place in a lease. The sweep deletes a marker only after all
+// records that it has made stale.
 
 import (
 	"bytes"
@@ -21,13 +22,14 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// Flush deletes all records of a scope, in a time that does not depend on their number. It needs
-// feature level 2. As with Clear, the operation must begin its entry.
+// Flush deletes all records of a scope, in a time that does not depend on how many are stored. The
+// caller must have checked for feature level 2. As with Clear, the operation must begin its entry,
+// so it is evaluated again in the next entry if this one has effects of earlier operations.
 func (tx *Tx) Flush(scope keyspace.Scope) error {
 	tx.cleared = true
 	tx.overlay.flushedBy = tx.entry
-	// A marker does not cover the records of its own entry, and the overlay does not know stale
-	// effects. So the pending keys are deleted one by one.
+	// A marker does not cover the records of its own entry, and Tx never checks a pending effect
+	// against a marker. So the pending keys are deleted one by one.
 	var pending [][]byte
 	for key := range tx.overlay.keys {
 		if s, ok := keyspace.ScopeOf([]byte(key)); ok && s == scope {
@@ -113,7 +115,7 @@ type stalePass struct {
 }
 
 // step removes some stale records, and reports whether the next step may follow at once. After a
-// failure the pass goes on, so that a record that cannot be removed keeps no others.
+// failure the pass goes on at the next tick, so that one bad record does not block the others.
 func (s *stalePass) step(ctx context.Context, p *Proposer) (more bool) {
 	if s.cursor == 0 {
 		*s = stalePass{markers: p.markers()}
@@ -132,7 +134,8 @@ func (s *stalePass) step(ctx context.Context, p *Proposer) (more bool) {
 	}
 	removedAll := s.cursor == 0 && !s.failed
 	if removedAll {
-		p.Propose(ctx, 1, 0, func(tx *Tx, _ int) { tx.removeMarkers(&s.markers) }) // or else after the next pass
+		// If this fails, the next pass removes the markers.
+		p.Propose(ctx, 1, 0, func(tx *Tx, _ int) { tx.removeMarkers(&s.markers) })
 	}
 	return s.cursor != 0
 }
@@ -174,6 +177,7 @@ func (tx *Tx) removeStale(keys [][]byte) {
 	}
 	tx.entry.closed = true
 	tx.entry.sweeps = true
+	// The note must not count as growth, or full disks would refuse the sweep.
 	grows := tx.grows
 	tx.Note(note.Note{Kind: note.Sweep})
 	tx.grows = grows
