@@ -233,6 +233,19 @@ func TestLockWaitsForBackgroundWorkButNotForADaemon(t *testing.T) {
 	s.must(syscall.Kill(daemon, syscall.SIGKILL))
 }
 
+// The first renewal of this lock comes long after the test's timeout.
+func TestFailedScriptThatLeavesADaemonFreesItsLock(t *testing.T) {
+	t.Parallel()
+	n := harness.StartCluster(t, 1).Nodes[0]
+	dir := t.TempDir()
+	script := `cd "$0"; touch runs; setsid -f sh -c 'while [ -e runs ]; do sleep 0.2; done' > /dev/null 2>&1; exit 3`
+	o := harness.RunCLI(t, rig.TestTimeout, "lock", "job", "--addr", n.Resp, "--ttl", "24h", "--", "sh", "-c", script, dir)
+	if o.Code != 3 {
+		t.Error(o)
+	}
+	wantReply(t, n.Ask("EXISTS", "job"), int64(0))
+}
+
 func TestDaemonEndsIfTheScriptIsKilledJustBeforeItsHolder(t *testing.T) {
 	t.Parallel()
 	s := startLockedScript(t, harness.StartCluster(t, 1).Nodes[0], true, "echo $$ > script; setsid sh work daemon; true")

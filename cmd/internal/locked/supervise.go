@@ -16,6 +16,9 @@ const (
 	// Processes that outlive the command are looked for at intervals that grow between these limits.
 	minPollInterval = 5 * time.Millisecond
 	maxPollInterval = time.Second
+	// permitInterval is the most time between two permits. After a command has failed, the guard may
+	// wait for permits, and the next renewal can be hours away.
+	permitInterval = 500 * time.Millisecond
 )
 
 // permit tells the guard how long the work may run. Each permit replaces the one before. Its times
@@ -36,7 +39,8 @@ type outcome struct {
 	Failure string
 }
 
-// issuePermits sends a permit after each change of the lock or of stop, until ctx ends.
+// issuePermits sends a permit after each change of the lock or of stop, and after each
+// permitInterval without one, until ctx ends.
 func issuePermits(ctx, stop context.Context, l *lock.Lock, ttl time.Duration, permits chan<- permit) {
 	defer close(permits)
 	grace := min(ttl/10, maxGrace)
@@ -57,6 +61,7 @@ func issuePermits(ctx, stop context.Context, l *lock.Lock, ttl time.Duration, pe
 		}
 		select {
 		case <-renewed:
+		case <-time.After(permitInterval):
 		case <-stopped:
 			stopped = nil
 		case <-lost:
@@ -101,13 +106,14 @@ type supervisor struct {
 func (s *supervisor) run() outcome {
 	defer s.work.Release()
 	interval := minPollInterval
-	confirmed := false // whether a permit has arrived since the command ended
+	permitsSinceEnd := 0
 	for {
 		timeout := s.enforce()
 		code, ended := s.work.Poll()
 		// A command that ends by itself may have been run in order to start a daemon. One that fails
-		// may have got a signal together with the holder, which the next permit will show.
-		endedByItself := !s.signaled && (code == 0 || confirmed)
+		// may have got a signal together with the holder. The next permit may be older than that
+		// signal, but the one after it will show the signal.
+		endedByItself := !s.signaled && (code == 0 || permitsSinceEnd >= 2)
 		if ended && !s.work.Remains(!endedByItself) {
 			return outcome{Code: code, Expired: s.expired}
 		}
@@ -115,10 +121,9 @@ func (s *supervisor) run() outcome {
 			timeout = min(timeout, interval)
 			interval = min(2*interval, maxPollInterval)
 		}
-		earlier := s.permit
-		s.wait(timeout)
-		if ended && s.permit != earlier {
-			confirmed = true
+		gotPermit := s.wait(timeout)
+		if ended && gotPermit {
+			permitsSinceEnd++
 		}
 	}
 }
@@ -143,7 +148,7 @@ func (s *supervisor) enforce() time.Duration {
 	return s.permit.TermAt - native.Monotonic()
 }
 
-func (s *supervisor) wait(timeout time.Duration) {
+func (s *supervisor) wait(timeout time.Duration) (gotPermit bool) {
 	select {
 	case p, holderLives := <-s.permits:
 		if !holderLives {
@@ -152,7 +157,9 @@ func (s *supervisor) wait(timeout time.Duration) {
 		} else if !s.expired {
 			s.permit = p
 		}
+		return holderLives
 	case <-s.work.Changed:
 	case <-time.After(timeout):
 	}
+	return false
 }
