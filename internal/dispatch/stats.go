@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/data/refusal"
 )
 
 // statistics are for INFO commandstats, INFO errorstats, LATENCY HISTOGRAM, and the metrics of the
@@ -94,6 +95,12 @@ func outcomeOf(r *command.Reply) int {
 	return 1
 }
 
+// isFinalRefusal reports whether an error may make a client drop its work. A settled number does
+// not: the client has called that command off itself.
+func isFinalRefusal(r command.Reply) bool {
+	return r.Outcome() == command.OutcomeRefused && refusal.Of(r) != refusal.Settled
+}
+
 // INFO errorstats counts errors by their first word. A script can return any error, so these words
 // are limited in length and number, and plainCode replaces characters that have a meaning in INFO.
 const (
@@ -132,7 +139,7 @@ func (s *statistics) ran(calls []command.Call, replies []command.Reply, took tim
 		for ; i < len(replies) && calls[i].Spec == spec; i++ {
 			outcome := outcomeOf(&replies[i])
 			ended[outcome]++
-			if outcome != 0 && replies[i].Outcome() == command.OutcomeRefused {
+			if outcome != 0 && isFinalRefusal(replies[i]) {
 				s.finalRefusals.Add(1)
 			}
 		}

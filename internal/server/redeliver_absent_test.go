@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/internal/data/delivery"
 	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
 )
@@ -105,5 +107,69 @@ func TestJobThatRQNeverBeginsReturns(t *testing.T) {
 		r.leader().dial("HSET rq:job:a status queued", "RPUSH rq:queue:default a", "BLPOP rq:queue:default 1")
 		time.Sleep(3 * jobsAreBack)
 		r.wantList(0, "rq:queue:default", "a")
+	})
+}
+
+// A proxy passes the reset of a rebooted machine on as an ordinary close.
+func TestJobReturnsIfRQsWorkerClosesBeforeItHasBegunIt(t *testing.T) {
+	t.Parallel()
+	protectRQ := func(cfg *Config) { cfg.redeliver, _ = redeliver.ParsePatterns("rq:queue:*") }
+	withRack(t, 3, protectRQ, func(r *rack) {
+		m := r.roles()[1]
+		take := func(id, pop string) rackConn {
+			return m.dial("HSET rq:job:"+id+" status queued", "RPUSH rq:queue:default "+id, pop)
+		}
+		dropped := take("dropped", "BLPOP rq:queue:default 1")
+		begun := take("begun", "BLPOP rq:queue:default 1")
+		operator := take("removed", "LPOP rq:queue:default")
+		m.do("HSET rq:job:begun status started")
+		time.Sleep(100 * time.Millisecond)
+		for _, conn := range []rackConn{dropped, begun, operator} {
+			_ = conn.Close()
+		}
+		time.Sleep(2 * jobsAreBack)
+		r.wantList(0, "rq:queue:default", "dropped")
+	})
+}
+
+// The proxy acknowledges at once, and passes the reset on after a round trip to the worker.
+func TestJobSurvivesRebootedWorkersFarBehindAProxy(t *testing.T) {
+	t.Parallel()
+	withRack(t, 1, protectQueues, func(r *rack) {
+		m := r.leader()
+		m.do("RPUSH queue:a job")
+		for range 2 * delivery.MaxResets {
+			proxy := m.dial().send("BLPOP queue:a 0")
+			time.Sleep(300 * time.Millisecond)
+			_ = proxy.Close() // the unread reply causes the reset
+			time.Sleep(jobsAreBack)
+			r.wantList(0, "queue:a", "job")
+		}
+	})
+}
+
+func TestStoppedBatchOfTheSDKRepeatsNoJobOfCelery(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, protectQueues, func(r *rack) {
+		time.Sleep(5 * time.Second)
+		for range 8 { // the stop races with the batch's second pop
+			busy := r.roles()[1].popForCelery()
+			db := r.sdks(1)[0]
+			var idle sync.WaitGroup
+			for range 3 {
+				idle.Go(func() {
+					var b client.Batch
+					b.Do("BLPOP", "queue:idle", 0)
+					b.Do("LPOP", "queue:idle")
+					_, _ = db.Run(r.t.Context(), &b)
+				})
+			}
+			time.Sleep(1300 * time.Millisecond)
+			_ = db.Close()
+			idle.Wait()
+			_ = busy.Close()
+			time.Sleep(2 * jobsAreBack)
+			r.wantList(0, "queue:a", "")
+		}
 	})
 }

@@ -2,6 +2,7 @@ package server
 
 import (
 	"fmt"
+	"io"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -376,7 +377,9 @@ func TestResetsCountForEachJobAtAllNodesTogether(t *testing.T) {
 	t.Parallel()
 	withRack(t, 3, protectQueues, func(r *rack) {
 		for i, want := range []string{"0", "0 1", "1 2"} {
-			r.machines[i].leaveUnread(fmt.Sprint("RPUSH queue:batches ", i), "LPOP queue:batches 100")
+			worker := r.machines[i].dial(fmt.Sprint("RPUSH queue:batches ", i)).send("LPOP queue:batches 100")
+			_, _ = io.ReadFull(worker, make([]byte, 4)) // more than a probe; the unread rest causes the reset
+			_ = worker.Close()
 			r.machines[0].leaveUnread("RPUSH queue:equal x", "LPOP queue:equal")
 			time.Sleep(jobsAreBack)
 			r.wantList(0, "queue:batches", want)

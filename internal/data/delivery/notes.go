@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"crypto/sha256"
+	"slices"
 	"time"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
@@ -77,11 +78,11 @@ func (r Resets) Take(elements [][]byte) (counts []byte, left Resets) {
 	return counts, left
 }
 
-// CountsAny reports whether one of the elements has a count.
-func (r Resets) CountsAny(elements [][]byte) bool {
-	if len(r) == 0 {
-		return false
+// Highest returns the highest count that one of the elements has, or 0.
+func (r Resets) Highest(elements [][]byte) byte {
+	if len(r) == 0 || len(elements) == 0 {
+		return 0
 	}
-	_, left := r.Take(elements)
-	return len(left) < len(r)
+	counts, _ := r.Take(elements)
+	return slices.Max(counts)
 }

@@ -27,6 +27,9 @@ import (
 const (
 	// minProbeTime lets a proxy, which acknowledges at once, hear from the client behind it.
 	minProbeTime = 50 * time.Millisecond
+	// lastProbeTime replaces it if one more reset would drop the job. It lets the proxy hear from
+	// another continent, and is shorter than the timeouts of client libraries.
+	lastProbeTime = 500 * time.Millisecond
 	// maxProbeTime covers a delayed acknowledgement from another continent.
 	maxProbeTime = time.Second
 	// probeTick is the time between two looks at a probe.
@@ -118,13 +121,17 @@ func (c *Conn) NeedsProbe() bool {
 // AwaitProbe waits until the connection has proved to be alive or dead, or for maxProbeTime. The
 // byte that was sent ahead ends at the given position.
 func (c *Conn) AwaitProbe(ctx context.Context, position int64) {
+	least := minProbeTime
+	if slices.ContainsFunc(slices.Concat(c.jobs, c.unrendered), func(j *job) bool { return j.needsProbe && j.lastChance }) {
+		least = lastProbeTime
+	}
 	for waited := probeTick; waited <= maxProbeTime; waited += probeTick {
 		wait.For(ctx, probeTick)
 		p := c.progress()
 		if p.Reset || p.Closed || ctx.Err() != nil {
 			return
 		}
-		if waited >= minProbeTime && p.Acked >= position {
+		if waited >= least && p.Acked >= position {
 			for _, j := range slices.Concat(c.jobs, c.unrendered) {
 				j.needsProbe = false
 			}

@@ -137,7 +137,9 @@ func (c *Conn) endPop(j *job, call *command.Call, reply command.Reply) {
 		popped = nil
 	}
 	mayHaveDied := j.wasBusy && time.Since(c.readAt) >= rebootTime
-	j.needsProbe = mayHaveDied || j.resets.CountsAny(popped)
+	resets := j.resets.Highest(popped)
+	j.needsProbe = mayHaveDied || resets > 0
+	j.lastChance = resets >= delivery.MaxResets-1
 	j.resets = nil
 	c.t.mu.Lock()
 	defer c.t.mu.Unlock()
@@ -148,6 +150,7 @@ func (c *Conn) endPop(j *job, call *command.Call, reply command.Reply) {
 	j.list = string(list)
 	j.celery = joblib.IsKombuPop(call.Spec.Name, popped[0])
 	j.rqStatus = rqStatusOf(call.DB, list, popped[0])
+	j.blocking = call.Spec.Name == "blpop"
 	c.unrendered = append(c.unrendered, j)
 }
 
@@ -264,6 +267,7 @@ func (c *Conn) Close(ctx context.Context, end End) {
 	case Closed:
 		c.move(c.jobs, over, func(j *job) bool { return !j.celery && j.arrived() && began.Sub(j.arrivedAt) >= doubtTime })
 		c.move(c.jobs, over, func(j *job) bool { return j.refused })
+		c.returnUnstarted()
 		c.returnDropped(ctx)
 		began = time.Now()
 	}

@@ -57,6 +57,8 @@ type job struct {
 	resets      delivery.Resets // It has the counts of the pop's lists, until the pop has run.
 	wasBusy     bool            // The connection was busy before the pop, so resets is empty.
 	needsProbe  bool            // The job may have met a reset, and this connection may be dead.
+	lastChance  bool            // One more reset would make the job count as delivered.
+	blocking    bool            // The pop was BLPOP, with which RQ's workers wait.
 
 	state      state
 	list       string

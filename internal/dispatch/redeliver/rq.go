@@ -4,6 +4,7 @@ package redeliver
 // node fails before that, it drops the job. With TLS on a busy machine these steps can take longer
 // than startTime. So such a job stays unconfirmed for as long as its status is "queued". If
 // that lasts for longStartTime, the job returns: a proxy may have taken it for a silent machine.
+// It also returns if the worker closes meanwhile: a proxy may do that for a rebooted machine.
 
 import (
 	"github.com/raftcask/raftcask/command"
@@ -43,5 +44,27 @@ func (t *Tracker) noteStarts() {
 			j.state = over
 		}
 		t.mu.Unlock()
+	}
+}
+
+// returnUnstarted leaves the jobs to return that a worker has not begun when it closes c. LPOP is
+// exempt, so that a person can remove a job with it. So is a node that stops: it closes the
+// connection itself, and the worker goes on with its job.
+func (c *Conn) returnUnstarted() {
+	if c.t.Draining() {
+		return
+	}
+	for _, j := range c.jobs {
+		c.t.mu.Lock()
+		read, open := j.rqStatus, j.state == rendered
+		c.t.mu.Unlock()
+		if read == nil || !open || !j.blocking {
+			continue
+		}
+		status := c.t.cfg.Peek(*read)
+		mayBeQueued := status.IsErr() || string(status.Bytes()) == joblib.RQQueued
+		if mayBeQueued {
+			c.move([]*job{j}, over, func(*job) bool { return true })
+		}
 	}
 }
