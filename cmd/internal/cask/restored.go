@@ -105,6 +105,8 @@ func markRestored(on *cli.Computer, dir string, members []string) (r marked, err
 func (m marked) WriteText(w io.Writer) error {
 	_, err := fmt.Fprintf(w, "marked %s (node %s) as restored\n"+
 		"Mark every other restored directory, and start the nodes in any order, with all current members in --join:\n"+
-		"a snapshot does not know those that joined later. \"raftcask cluster status\" says whom they wait for.\n", m.Dir, m.NodeID)
+		"a snapshot does not know those that joined later. \"raftcask cluster status\" says whom they wait for.\n"+
+		"If all nodes go back in time, revisions and the fencing tokens of locks go back too. To keep them rising,\n"+
+		"run \"raftcask cask backup\" on the newest directory instead, and \"raftcask restore\" that backup.\n", m.Dir, m.NodeID)
 	return err
 }
