@@ -26,6 +26,9 @@ type costs struct {
 	writes      float64 // write calls of the node, on files and sockets
 }
 
+// allocationsOfADeadline is the cost of context.WithDeadline.
+const allocationsOfADeadline = 4
+
 // TestCostsOfSetAndGet holds the speed of a node as counts, which do not depend on the machine. If
 // a limit here has to rise, run make bench-compare first.
 func TestCostsOfSetAndGet(t *testing.T) {
@@ -35,7 +38,8 @@ func TestCostsOfSetAndGet(t *testing.T) {
 		diskCalls.Add(1)
 		return nil
 	})
-	conn, err := net.Dial("tcp", startPorts(t, cfg).resp.Addr().String())
+	s := startPorts(t, cfg)
+	conn, err := net.Dial("tcp", s.resp.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +62,9 @@ func TestCostsOfSetAndGet(t *testing.T) {
 		}
 		want := []byte(strings.Repeat(c.reply, c.pipeline))
 		reply := make([]byte, len(want))
+		hadSlack := false
 		got := leastCosts(t, &diskCalls, func() {
+			hadSlack = hadSlack || s.node.Load().Group().Slack() > 0
 			if _, err := conn.Write(request); err != nil {
 				t.Fatal(err)
 			}
@@ -66,6 +72,9 @@ func TestCostsOfSetAndGet(t *testing.T) {
 				t.Fatalf("%s: %q, %v", c.name, reply, err)
 			}
 		})
+		if hadSlack && c.command == get { // after a slow sync, a run of reads gets two deadlines
+			c.most.allocations += 2 * allocationsOfADeadline
+		}
 		if vtime.HasRaceDetector() { // with the race detector, a sync.Pool drops items at random
 			got.allocations = 0
 		}
