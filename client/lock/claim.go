@@ -30,6 +30,8 @@ type claim struct {
 	attempts int64
 	// ticket is the claim's position in the line. It is 0 until the claim has joined.
 	ticket int64
+	// token is the fencing token. It is 0 until the claim holds the lock.
+	token int64
 	// stored is true once the cluster has given the claim a place or the lock.
 	stored bool
 	// inDoubt is true once an attempt has had an unknown outcome. That attempt may yet arrive.

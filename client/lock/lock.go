@@ -39,7 +39,6 @@ var ErrLost = errors.New("lock: lost")
 // Lock is held until Release, or until it is lost.
 type Lock struct {
 	claim *claim
-	token int64
 
 	ctx     context.Context // ends with the lock
 	end     context.CancelCauseFunc
@@ -98,7 +97,8 @@ func (o Options) acquire(ctx context.Context, c *client.Client, name string, ttl
 		own.withdraw(ctx)
 		return nil, err
 	}
-	l := &Lock{claim: own, token: token, until: until, renewed: make(chan struct{})}
+	own.token = token
+	l := &Lock{claim: own, until: until, renewed: make(chan struct{})}
 	l.ctx, l.end = context.WithCancelCause(context.WithoutCancel(ctx))
 	l.mu.deadline = until
 	l.mu.extended = make(chan struct{})
@@ -152,7 +152,7 @@ func (l *Lock) Deadline() (deadline time.Time, extended <-chan struct{}) {
 
 // Token returns the fencing token. It is higher than the tokens of all earlier holders, often by
 // more than 1. It is below 2^53, so a float64 holds it exactly.
-func (l *Lock) Token() int64 { return l.token }
+func (l *Lock) Token() int64 { return l.claim.token }
 
 // Context returns a context that ends when the lock is released or lost. Use it for everything that
 // needs the lock. It has the values of Acquire's context, but does not end with that context.
@@ -211,5 +211,5 @@ func (l *Lock) run(ctx context.Context, fn func(context.Context, int64) error) e
 	defer cancel(nil)
 	stop := context.AfterFunc(l.ctx, func() { cancel(context.Cause(l.ctx)) })
 	defer stop()
-	return fn(ctx, l.token)
+	return fn(ctx, l.Token())
 }

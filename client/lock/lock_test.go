@@ -295,6 +295,41 @@ func TestReleasedLockStaysFree(t *testing.T) {
 	}
 }
 
+func TestSlowReleaseLeavesNoKey(t *testing.T) {
+	for name, left := range map[string]int64{"new name": 0, "counter of release 0.10": 1} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			// The script of the release never runs, so the deletions alone free the lock.
+			c := openVia(t, func(conn net.Conn) net.Conn { return withoutRelease{conn} })
+			if left > 0 {
+				if _, err := c.Do(t.Context(), "INCR", "k:token"); err != nil {
+					t.Fatal(err)
+				}
+			}
+			l, err := lock.Options{LeaveNoKeys: true}.Acquire(t.Context(), c, "k", time.Hour)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := l.Release(); err != nil {
+				t.Fatal(err)
+			}
+			if n, err := c.Do(t.Context(), "EXISTS", "k", "k:token"); n != left || err != nil {
+				t.Errorf("%v keys are left, want %d: %v", n, left, err)
+			}
+		})
+	}
+}
+
+// withoutRelease is a connection that makes the script of each release fail.
+type withoutRelease struct{ net.Conn }
+
+func (c withoutRelease) Write(b []byte) (int, error) {
+	if bytes.Contains(b, []byte(release)) {
+		b = bytes.ReplaceAll(b, []byte("EVAL"), []byte("FAIL"))
+	}
+	return c.Conn.Write(b)
+}
+
 // TestReleaseOfALostLockSaysSo: after an outage, the connection often breaks at the first request
 // of Release. Before this was fixed, Release then returned nil, although somebody else had the
 // lock.
