@@ -14,7 +14,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
 	"github.com/raftcask/raftcask/internal/data/downgrade"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/sys/wait"
+	"github.com/raftcask/raftcask/internal/sys/leaderchange"
 )
 
 // AdminOp is an operation on the membership.
@@ -294,12 +294,10 @@ func (m *membership) handTo(ctx context.Context, s *raftInstance, id string) err
 	} else if err != nil {
 		return fmt.Errorf("%w: leadership was not handed to %s: %w; %s is still the leader", ErrNotApplied, datadir.NameOf(id), err, datadir.NameOf(m.self))
 	}
-	for limit.Err() == nil {
-		if leader, _, _, ok := m.group.Leader(); ok && leader != m.self {
-			break
-		}
-		wait.For(limit, adminPause)
-	}
+	leaderchange.Of(m.group).Await(limit, func() bool {
+		leader, _, _, known := m.group.Leader()
+		return known && leader != m.self
+	})
 	return nil
 }
 
