@@ -41,6 +41,8 @@ type raftInstance struct {
 	tally     tally
 	day       timeOfDay
 
+	unanswered requestCounts // requests for votes from candidates that did not answer this node
+
 	readyTerm atomic.Uint64 // the term in which this node leads and has applied everything older; 0 if there is none
 	serving   atomic.Bool   // the field raft is set
 	stuck     atomic.Pointer[error]

@@ -114,8 +114,13 @@ func (r replicas) Holds(id string, index, term uint64) (held bool, now uint64) {
 
 // MayElect implements saferaft.Replicas. It checks last whether this node has promised to elect
 // nobody, because the node may give that promise while it waits for the answers of the others.
-func (r replicas) MayElect(lastIndex, lastTerm uint64) bool {
-	return !r.othersHaveMore(lastIndex, lastTerm) && r.quarantine.mayElect(datadir.Mark{Term: lastTerm, Index: lastIndex}) && !r.voter.Promised()
+func (r replicas) MayElect(candidate string, lastIndex, lastTerm uint64) bool {
+	s := r.instance()
+	if s == nil {
+		return false // raft is starting, and the candidate will ask again
+	}
+	last := datadir.Mark{Term: lastTerm, Index: lastIndex}
+	return !s.othersMayHaveMore(candidate, last) && r.quarantine.mayElect(last) && !r.voter.Promised()
 }
 
 // MayLose implements saferaft.Replicas.
@@ -136,27 +141,4 @@ func (r replicas) OtherVoters() []string {
 	}
 	others, _ := s.voters()
 	return others
-}
-
-// othersHaveMore reports whether another voter could lead, and has a later log than the candidate.
-// It asks only if this node has just started.
-func (r replicas) othersHaveMore(lastIndex, lastTerm uint64) bool {
-	g := r.Group
-	s := g.instance()
-	if s == nil {
-		return true // raft is starting, and the candidate will ask again
-	}
-	if g.counters.Elected.Load() > 0 || s.caughtUp() {
-		return false
-	}
-	more := false
-	for _, id := range s.laterLogs(exceedsRequest{Index: lastIndex, Term: lastTerm}) {
-		if s.waitsFor(id, datadir.Mark{Term: lastTerm, Index: lastIndex}) {
-			more = true
-		}
-	}
-	if more {
-		g.log.Info("no vote for a candidate: another node has a later log", "last_entry", lastIndex, "term", lastTerm)
-	}
-	return more || s.ctx.Err() != nil // if the instance has ended, some answers may be missing
 }

@@ -3,9 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"slices"
-	"strings"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -73,92 +70,6 @@ func (g *Group) logEnd() (index, term uint64) {
 		return last.Index, last.Term
 	}
 	return g.store.Applied() // the log is empty after a snapshot
-}
-
-// A node whose directory was replaced by an old copy lacks entries that it had acknowledged.
-// Together with a node that never had them, it could outvote the only node that still has them. So
-// a node that has just started asks the others before it helps to elect a leader. If another voter
-// has a later log than the candidate, this node does not vote for the candidate. The node stops
-// asking once it has everything that a leader has reported as committed. It does not wait long for
-// the answers, because some nodes may be down. A voter that answers, but never calls, counts as
-// down too: it cannot ask for votes, so the others would wait for it for ever.
-
-// callAwaited is how long a voter with a later log has to call this node. A server asks for the
-// ClusterStatus once a second, which calls all nodes, and notices those that do not answer.
-const callAwaited = 5 * time.Second
-
-// laterLogs returns the voters that say yes to req. An old copy does not know who votes now, so it
-// asks all nodes that gossip knows too. Gossip may be late. So if the answers name further voters,
-// or other addresses of silent ones, it asks those in a second round.
-func (s *raftInstance) laterLogs(req exceedsRequest) (later []string) {
-	g := s.group
-	known, _ := s.voters()
-	for _, m := range g.addrs.Alive() {
-		known = append(known, m.ID)
-	}
-	var next []string // as id@address
-	tried, answered := map[string]bool{}, map[string]bool{g.nodeID: true}
-	add := func(id, addr string) {
-		if to := id + "@" + addr; addr != "" && !tried[to] {
-			next, tried[to] = append(next, to), true
-		}
-	}
-	for _, id := range known {
-		add(id, g.addrs.Get(id).PeerAddr)
-	}
-	for _, second := range []bool{false, true} {
-		round := slices.DeleteFunc(next, func(to string) bool {
-			id, _, _ := strings.Cut(to, "@")
-			return answered[id]
-		})
-		next = nil
-		ctx, cancel := context.WithTimeout(s.ctx, g.cfg.Timing.Heartbeat/4+g.pace.farthest())
-		for r := range askAll(ctx, g.sendToAddr, round, req) {
-			if r.err != nil || r.answer.ClusterID != g.clusterID() {
-				continue
-			}
-			id, addr, _ := strings.Cut(r.id, "@")
-			answered[id] = true
-			if r.answer.OK {
-				later = append(later, id)
-			}
-			if r.answer.OK && second { // at its old address it would seem down, and callAwaited would never pass
-				g.addrs.Reached(id, addr)
-			}
-			for id, addr := range r.answer.Voters {
-				add(id, addr)
-			}
-		}
-		cancel()
-		slices.Sort(next) // so that a simulation can be repeated
-	}
-	return later
-}
-
-// waitsFor reports whether a voter with a later log still counts against a candidate. It always
-// does if it has applied an entry that the candidate lacks: only a rollback lets that candidate
-// win.
-func (s *raftInstance) waitsFor(voter string, candidate datadir.Mark) bool {
-	return s.callers.await(voter) < callAwaited || s.group.watermarks.of(voter).Compare(candidate) > 0
-}
-
-// caughtUp reports whether raft has committed everything that a leader has reported as committed.
-func (s *raftInstance) caughtUp() bool {
-	told := s.transport.Committed.Load()
-	return told > 0 && s.raft.CommitIndex() >= told
-}
-
-// exceeds reports whether this node could lead, and has a later log than one that ends with the
-// given entry. A node that could not lead must not keep others from leading.
-func (g *Group) exceeds(index, term uint64) bool {
-	s := g.instance()
-	if s == nil || g.impaired() != "" || g.watch.Stalled() != nil {
-		return false
-	}
-	_, votes := s.voters()
-	ownIndex, ownTerm := g.logEnd()
-	own := datadir.Mark{Term: ownTerm, Index: ownIndex}
-	return votes && own.Compare(datadir.Mark{Term: term, Index: index}) > 0
 }
 
 // A cluster can grow from one node. If that node later starts from an old copy of its directory, it

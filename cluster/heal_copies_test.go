@@ -11,7 +11,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
-	"github.com/raftcask/raftcask/cluster/internal/gossip"
 	"github.com/raftcask/raftcask/fsm"
 )
 
@@ -341,82 +340,6 @@ func TestOldCopyOfTheFirstNodeAcknowledgesNothing(t *testing.T) {
 			}
 			return first.fatal.Load() == nil
 		})
-	})
-}
-
-// TestOldCopyAsksTheVotersOfToday: a node came back with a copy of its directory from before the
-// other voters were replaced. Before this was fixed, it asked only the old voters whether they had
-// a later log than the candidate. They were gone, so it elected a node that had missed the last
-// write.
-func TestOldCopyAsksTheVotersOfToday(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes long")
-	}
-	clustertest.Run(t, "through a seed", func(t *testing.T) { runOldCopyAmongNewVoters(t, true) })
-	clustertest.Run(t, "gossip has told only of the candidate", func(t *testing.T) { runOldCopyAmongNewVoters(t, false) })
-}
-
-func runOldCopyAmongNewVoters(t *testing.T, gossips bool) {
-	t.Helper()
-	slow := ""
-	c := newTestCluster(t, func(cfg *Config) {
-		if cfg.NodeID == slow { // the other one asks for votes first
-			cfg.Timing.Heartbeat = callAwaited / 3
-		}
-	})
-	nodes := c.three()
-	restored := nodes[2]
-	goBack := c.keepCopies(restored)
-	nodes[0] = c.mustStart(nodes[0].id, nodes[0].peerAddr, 3)
-	seed := nodes[0].GossipAddr()
-	for i, n := range nodes[1:] {
-		nodes[i+1] = c.mustStart(n.id, n.peerAddr, 3, seed)
-	}
-	c.awaitReady(nodes...)
-	whole, late := c.mustStart("n4", "", 0, seed), c.mustStart("n5", "", 0, seed)
-	c.awaitMembers(whole, "n1:Voter", "n2:Voter", "n3:Voter", "n4:Voter", "n5:Voter")
-	for _, n := range nodes[:2] {
-		clustertest.Until(t, time.Minute, func() error {
-			_, err := late.Administer(t.Context(), AdminRequest{Op: AdminRemove, Node: n.id})
-			return err
-		})
-		c.kill(n)
-	}
-	c.awaitMembers(whole, "n3:Voter", "n4:Voter", "n5:Voter")
-	c.spread("before")
-	c.isolate(late, true)
-	c.write("k", "1")
-	c.awaitValue(whole, "k", "1")
-	c.kill(whole)
-	c.kill(nodes[2])
-	goBack()
-	slow = whole.id
-	whole = c.mustStart(whole.id, whole.peerAddr, 0, late.GossipAddr())
-	if gossips {
-		c.mustStart(restored.id, restored.peerAddr, 0, late.GossipAddr())
-	} else {
-		c.mustStart(restored.id, restored.peerAddr, 0).addrs.See(gossip.Member{ID: late.ID(), PeerAddr: late.peerAddr}, true)
-	}
-	c.isolate(late, false)
-	leader := c.leader()
-	if got, _ := leader.local("k"); got != "1" {
-		t.Fatalf("%s leads, and lacks an acknowledged write, which %s has", leader.id, whole.id)
-	}
-}
-
-func TestOldCopyFindsAVoterThatHasMoved(t *testing.T) {
-	t.Parallel()
-	clustertest.InVirtualTime(t, func(t *testing.T) {
-		c := newTestCluster(t, nil)
-		c.three()
-		c.spread("k")
-		followers := c.others(c.leader())
-		old, moved := followers[0], followers[1]
-		old.addrs.Move(gossip.Member{ID: moved.ID(), PeerAddr: c.host + ":1"})
-		later := old.group.instance().laterLogs(exceedsRequest{})
-		if addr := old.addrs.Get(moved.ID()).PeerAddr; len(later) != 2 || addr != moved.peerAddr {
-			t.Errorf("it has heard from %q, and looks for %s at %s instead of %s", later, moved.id, addr, moved.peerAddr)
-		}
 	})
 }
 

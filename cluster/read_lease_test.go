@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/cluster/internal/confirm"
 )
@@ -196,7 +197,7 @@ func TestTransferToANodeThatHasJustStarted(t *testing.T) {
 		next = c.restart(next)
 		c.awaitReady(next)
 		next.group.instance().transport.Committed.Add(1) // as if the others had one more entry
-		if !(replicas{next.group}).othersHaveMore(0, 0) {
+		if !next.group.instance().othersMayHaveMore("", datadir.Mark{}) {
 			t.Error("it would help to elect a node without any entry, and asks nobody")
 		}
 		if err := next.group.askedBy(t, term); err != nil || !next.group.voter.Promised() {

@@ -81,6 +81,7 @@ func TestMachineThatWasSetBackToAnEarlierReleaseLosesNoWrite(t *testing.T) {
 		// Its own connections begin without Meet, and the node that remembers may have the shorter log.
 		ahead := watermark.Entry{Term: 900, Index: mark.Index + 10}
 		away.watermarks.hear("n2", &watermark.Set{ClusterID: away.ClusterID(), Of: map[string]watermark.Entry{restored.ID(): ahead}})
+		away.group.instance().transport.Committed.Store(1) // otherwise n2, which is down, would have to answer
 		ask := func(candidate string, term uint64) bool {
 			req := raft.RequestVoteRequest{RPCHeader: headerOf(candidate), Term: term, LastLogIndex: ahead.Index - 1, LastLogTerm: ahead.Term, LeadershipTransfer: true}
 			var vote raft.RequestVoteResponse

@@ -61,6 +61,6 @@ func (t *Transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 		}
 	}
 	err := t.askVote(&resp.Term, func() error { return t.NetworkTransport.RequestPreVote(id, target, req, resp) })
-	resp.Granted = resp.Granted && t.logs.MayElect(req.LastLogIndex, req.LastLogTerm) // see holdVote
+	resp.Granted = resp.Granted && t.logs.MayElect("", req.LastLogIndex, req.LastLogTerm) // see holdVote
 	return err
 }

@@ -90,9 +90,9 @@ func (t *Transport) holdVote(rpc *raft.RPC, candidate string, lastIndex, lastTer
 		case answer := <-from:
 			switch vote := answer.Response.(type) {
 			case *raft.RequestVoteResponse:
-				vote.Granted = vote.Granted && allowed() && t.logs.MayElect(lastIndex, lastTerm)
+				vote.Granted = vote.Granted && allowed() && t.logs.MayElect(candidate, lastIndex, lastTerm)
 			case *raft.RequestPreVoteResponse:
-				vote.Granted = vote.Granted && allowed() && t.logs.MayElect(lastIndex, lastTerm)
+				vote.Granted = vote.Granted && allowed() && t.logs.MayElect(candidate, lastIndex, lastTerm)
 			}
 			to <- answer
 		case <-t.closing: // raft's transport answers the request

@@ -89,6 +89,6 @@ func (t *Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, req
 	t.dialAhead(id)
 	err := t.askVote(&resp.Term, func() error { return t.NetworkTransport.RequestVote(id, target, req, resp) })
 	resp.Granted = resp.Granted && (t.CountVote == nil || t.CountVote(string(id), req.Term))
-	resp.Granted = resp.Granted && t.logs.MayElect(req.LastLogIndex, req.LastLogTerm)
+	resp.Granted = resp.Granted && t.logs.MayElect("", req.LastLogIndex, req.LastLogTerm)
 	return err
 }

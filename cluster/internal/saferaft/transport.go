@@ -97,8 +97,9 @@ type Replicas interface {
 	// KnownVoter returns an id that makes raft accept the candidate as a voter.
 	KnownVoter(candidate []byte) []byte
 	// MayElect reports whether this node may help to elect a candidate whose log ends with this
-	// entry. If not, a vote that was already given must not count.
-	MayElect(lastIndex, lastTerm uint64) bool
+	// entry. If not, a vote that was already given must not count. The candidate is "" if it is
+	// this node.
+	MayElect(candidate string, lastIndex, lastTerm uint64) bool
 	// MayLose reports whether a node may get the change that takes away its vote: the change is
 	// committed, or the node has got its vote back since.
 	MayLose(id string, change uint64) bool

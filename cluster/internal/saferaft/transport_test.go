@@ -66,7 +66,7 @@ func (noReplicas) Leads(term uint64) bool { return term == followedTerm }
 
 func (noReplicas) Holds(string, uint64, uint64) (bool, uint64) { return false, 0 }
 
-func (noReplicas) MayElect(uint64, uint64) bool { return true }
+func (noReplicas) MayElect(string, uint64, uint64) bool { return true }
 
 func (noReplicas) MayLose(string, uint64) bool { return true }
 
@@ -313,7 +313,7 @@ func TestConnectionMadeDuringTheShutdownIsClosed(t *testing.T) {
 // bound is a node that may elect nobody now.
 type bound struct{ noReplicas }
 
-func (bound) MayElect(uint64, uint64) bool { return false }
+func (bound) MayElect(string, uint64, uint64) bool { return false }
 
 // TestCandidateKeepsItsPromise: the candidate has promised its leader to elect nobody else, not
 // even itself.

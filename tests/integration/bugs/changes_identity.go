@@ -28,7 +28,15 @@ var identityChanges = []change{
 	}},
 	// A node that runs from an old copy asks only the voters that it knows itself.
 	{"old-copy-asks-once", "cluster TestOldCopyFindsAVoterThatHasMoved", `it has heard from`, edits{
-		{"cluster/heal_copies.go", `range []bool{false, true}`, `range []bool{false}`},
+		{"cluster/heal_elections.go", `range []bool{false, true}`, `range []bool{false}`},
+	}},
+	// A node that runs from an old copy votes before it knows whom to ask.
+	{"old-copy-votes-before-gossip", "cluster TestRollbackLosesNoWriteIfTheElectionComesBeforeGossip", `lacks an acknowledged write`, edits{
+		{"cluster/heal_elections.go", `return s.putOff(candidate)`, `return false`},
+	}},
+	// After a restart, a voter never votes for a candidate that it cannot call.
+	{"candidate-is-sought-for-ever", "cluster TestMajorityElectsALeaderThatAVoterCannotFind", `nobody leads`, edits{
+		{"cluster/heal_elections.go", `c.of[id]++`, ``},
 	}},
 	// Members look for a seed too late to keep it from founding a second cluster.
 	{"lost-seed-is-sought-late", "cluster/internal/gossip TestSeedWithoutItsVolumeIsFoundBeforeItFoundsASecondCluster", `knows no cluster`, edits{
