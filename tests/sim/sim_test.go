@@ -80,6 +80,7 @@ var keptSeeds = map[string]uint64{
 	"a lost answer ends the hold of ONCE early":         report.Bare + 5173,
 	"a job returns when the leading zone is cut off":    report.Bare + 3333527668,
 	"a deposed leader's refusal keeps a member unready": report.Bare + 836194330065,
+	"a restored node votes before gossip works":         report.Bare + 17,
 }
 
 func TestSeedGivesTheSameTrace(t *testing.T) {

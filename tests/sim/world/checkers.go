@@ -105,6 +105,7 @@ var (
 // The checkers of restored volumes.
 var (
 	keepsNewest  = newChecker("declared restore", "A declared restore keeps the newest data, in any order and at any speed.")
+	longestWins  = newChecker("longest log wins", "After a restart, nodes wait for a reachable voter with a longer log before they elect another.")
 	outlastsFork = newChecker("another history", "A node that returns with another history does not stop a majority that serves.")
 )
 

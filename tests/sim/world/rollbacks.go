@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"net/netip"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -23,6 +24,7 @@ import (
 const (
 	declaredRollback  = "declare a restore of volumes"
 	unnoticedRollback = "restore volumes unnoticed"
+	lateGossip        = "restore a volume with late gossip"
 )
 
 // slowStart kills a node, which then loads its keys until the fault ends.
@@ -76,7 +78,11 @@ const lockKey = "rollback/lock"
 func (w *world) endWithRollback() {
 	way := oneOf(rand.New(rand.NewPCG(w.plan.seed, hashOf("rollback"))), "", declaredRollback, unnoticedRollback)
 	damaged := func(m *machine) bool { return !m.isSound() && !m.isIntact() }
-	if way == "" || slices.ContainsFunc(w.machines, damaged) {
+	if slices.ContainsFunc(w.machines, damaged) {
+		return
+	}
+	if way == "" {
+		w.endWithLateGossip()
 		return
 	}
 	w.note("", "PHASE rollback")
@@ -196,6 +202,66 @@ func (r *rollback) restoreUnnoticed() error {
 		}
 		return nil
 	})
+}
+
+// endWithLateGossip needs three voters that are close together, because a node that has just
+// started waits only briefly for the answers of the others.
+func (w *world) endWithLateGossip() {
+	if w.plan.voters != 3 || w.plan.trip > 0 {
+		return
+	}
+	w.note("", "PHASE rollback")
+	r := &rollback{disaster: &disaster{world: w}}
+	err := r.restoreWithLateGossip()
+	if w.verdict(longestWins, lateGossip, err) {
+		w.count(w.run.Commands, lateGossip, 1)
+	}
+}
+
+// restoreWithLateGossip lets one voter miss the lock, and sets another back to a snapshot without
+// the addresses of today. The first asks the second for its vote before gossip works.
+func (r *rollback) restoreWithLateGossip() error {
+	r.newest = r.awaitRest("a rollback")
+	if r.newest == nil {
+		return errExcused
+	}
+	r.voters = r.votersOf(r.newest)
+	others := r.otherVoters()
+	if len(others) != 2 {
+		return errOtherVoters
+	}
+	late, restored := others[0], others[1]
+	snapshot := restored.crash().disk
+	if err := snapshot.Remove(filepath.Join(dataDir, datadir.PeersFile)); err != nil {
+		return err
+	}
+	reconnect := late.isolate(true, true)
+	if err := r.awaitReply(r.newest, "OK", "SET", lockKey, "ada"); err != nil {
+		return err
+	}
+	r.stopAll(func() {}) // at once, so that probably no saved watermark reveals the rollback
+	reconnect()
+	r.forgetElections()
+	r.history.beginAnew(contents{index: math.MaxInt64})
+
+	block := func(from, to *machine, port uint16) func() {
+		return r.net.Block(from.addr, netip.AddrPortFrom(to.addr, port))
+	}
+	noGossip := restored.toOthers(func(m *machine) func() { return all(block(restored, m, gossipPort), block(m, restored, gossipPort)) })
+	noCalls := r.newest.toOthers(func(m *machine) func() { return block(r.newest, m, peerPort) })
+	noCheck := block(late, r.newest, peerPort) // otherwise the candidate itself would find the longer log
+	r.newest.insert(r.old[r.newest.index])
+	r.newest.holds.Add(-1)
+	time.Sleep(5 * time.Second) // it loads its keys
+	r.old[restored.index] = snapshot
+	for _, m := range r.machines {
+		if m != r.newest {
+			m.insert(r.old[m.index])
+			m.holds.Add(-1)
+		}
+	}
+	time.AfterFunc(time.Second+upTo(2*time.Second), all(noGossip, noCalls, noCheck))
+	return r.awaitReply(late, "ada", "GET", lockKey)
 }
 
 // awaitReply repeats a command until it gets no error. That reply must be the wanted one.
