@@ -115,8 +115,6 @@ func TestSubscriberOfADistantNodeOutlivesAnOutage(t *testing.T) {
 	})
 }
 
-// The first slow sync interrupts the heartbeats, which raises the election timeout. The second one
-// ends the leadership.
 func TestLeaderThatStepsDownOverItsDiskIsReplacedAtOnce(t *testing.T) {
 	t.Parallel()
 	withHolding(t, func(h *holding) {

@@ -192,6 +192,23 @@ func TestPartOfAKeyNeverPassesForTheWhole(t *testing.T) {
 	}
 }
 
+// The list is gone at its second page, and a string has its name right afterwards.
+func TestPartOfAReplacedKeyIsNotImported(t *testing.T) {
+	from, to := newSide(), newSide()
+	from.do(append([]any{"RPUSH", "k"}, slices.Repeat([]any{"element"}, 3*firstPageMembers)...)...)
+	from.play = func(line string) (client.Result, bool) {
+		if strings.HasPrefix(line, fmt.Sprint("LRANGE k ", firstPageMembers)) {
+			from.do("SET", "k", "new")
+			return client.Result{Value: []any{}}, true
+		}
+		return client.Result{}, strings.HasPrefix(line, "DUMP")
+	}
+	said, _ := importKey(t, from, to)
+	if to.do("TYPE", "k").Value == "list" {
+		t.Errorf("a part of the list was imported, and the import said %q", said)
+	}
+}
+
 func TestStreamInAnUnknownFormIsCopiedByCommands(t *testing.T) {
 	from, to := newSide(), newSide()
 	for line := range strings.Lines("XADD k 1 f a\nXADD k 2 f b\nXADD k 3 f c\nXGROUP CREATE k g 0\nXREADGROUP GROUP g c STREAMS k >\nXTRIM k MAXLEN 0\nEXPIRE k 1000") {

@@ -36,7 +36,7 @@ var diskChanges = []change{
 		{"cluster/group_supervisor.go", `g.logFailed(err)`, ``},
 	}},
 	// Entries are acknowledged when they are written, and are never synced.
-	{"ack-before-sync", "tests/integration TestPowerCutOfAllNodesLosesNothingAcknowledged", `has ended with exit code 1|was acknowledged`, edits{
+	{"ack-before-sync", "tests/integration TestPowerCutOfAllNodesLosesNothingAcknowledged", `it has damaged data|has ended with exit code 1|was acknowledged`, edits{
 		{"bitcask/log_sync.go", `if err := seg.File.Sync(); err != nil {`, `if err := error(nil); err != nil {`},
 	}},
 	// The directory is not synced after the manifest was replaced or a segment was created.

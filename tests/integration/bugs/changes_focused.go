@@ -3,6 +3,11 @@ package main
 // focusedChanges are for the runs of the simulation that have a focus. Each needs a rare command or
 // request at a rare moment, or leaves no wrong answer behind.
 var focusedChanges = []change{
+	// A node that returns with an abandoned history stops the majority.
+	{"last-copy-stops-the-majority", simulation, `another history`, edits{
+		{"cluster/internal/watermark/watermark.go", `other.Time < e.Time`, `false`},
+		{"cluster/internal/triage/triage.go", ` && m.Fault != datadir.LastCopy }`, ` }`},
+	}},
 	// The last bit of a piece of a long bitmap cannot be cleared.
 	{"last-bit-stays", simulation, `commands|answers`, edits{
 		{"internal/data/tree/pieces.go", `if found || !allZero(piece) {`, `if found && allZero(old) || !allZero(piece) {`},

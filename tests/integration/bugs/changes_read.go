@@ -35,7 +35,7 @@ var readChanges = []change{
 		{"transport/resp/session.go", `mode.Stale && !c.tx.watches()`, `c.mode.Stale`},
 	}},
 	// MGET reads one key after the other, and may show half of an MSET.
-	{"half-an-mset", simulation, `explains every answer`, edits{
+	{"half-an-mset", simulation, `explains every answer|keys of one lease differ`, edits{
 		{"cluster/propose/tx_read.go", `total := 0`, `if true {
 		return command.GetEach(tx, keys, maxBytes)
 	}

@@ -17,11 +17,6 @@ var checkerChanges = []change{
 	{"restart-is-set-back", simulation, `keeps its id`, edits{
 		{"cluster/heal_watermarks.go", `g.lastApplied().Max(datadir.Mark{Term: term, Index: index})`, `g.lastApplied().Max(datadir.Mark{Term: 0 * term, Index: 0 * index})`},
 	}},
-	// A node that returns with an abandoned history stops the majority.
-	{"last-copy-stops-the-majority", simulation, `another history`, edits{
-		{"cluster/internal/watermark/watermark.go", `other.Time < e.Time`, `false`},
-		{"cluster/internal/triage/triage.go", ` && m.Fault != datadir.LastCopy }`, ` }`},
-	}},
 	// A node that leads again trusts what it knew of the receipts, and runs a write twice.
 	{"ledger-survives", simulation, `only once|answers`, edits{
 		{"cluster/propose/entry_await.go", `b.overlay = p.newOverlay()`, `old := b.overlay.ledger

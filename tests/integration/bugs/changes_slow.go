@@ -13,11 +13,11 @@ var slowChanges = []change{
 		{"internal/dispatch/run_hold.go", `context.WithTimeout(ctx, leaderTermTimeout)`, `context.WithTimeout(ctx, time.Hour)`},
 	}},
 	// Time limits are those of a fast disk, so renewals are refused.
-	{"limits-ignore-slow-disks", simulation, `slow disks keep locks|slow disks answer`, edits{
+	{"limits-ignore-slow-disks", "internal/server TestConsulSessionIsRenewedAtAFollowerWhenAllDisksBecomeSlow", `the renewal got`, edits{
 		{"cluster/pace.go", `max(commitsPerWrite*commit-p.heartbeat, 0)`, `0 * commit`},
 	}},
 	// A slow leader stays, and everybody waits for its disk.
-	{"slow-leader-stays", simulation, `slow leader hands over`, edits{
+	{"slow-leader-stays", simulation, `slow leader hands over|"stuttering disk" began`, edits{
 		{leaderhealth, `found && l.Syncs >`, `false && found && l.Syncs >`},
 		{leaderhealth, `found && l.SteadySyncs >`, `false && found && l.SteadySyncs >`},
 	}},

@@ -15,8 +15,8 @@ var streamChanges = []change{
 	{"payload-unpacks-freely", "internal/data/rdb TestSmallPayloadAllocatesLittle", `one long string`, edits{
 		{"internal/data/rdb/collection.go", `if n > uint64(d.maxBytes-d.unpacked) {`, `if false {`},
 	}},
-	// A collection that leaves Redis while it is copied arrives as its first part.
-	{"import-publishes-a-part", "cmd/internal/redismove TestPartOfAKeyNeverPassesForTheWhole", `the source has lost the key`, edits{
+	// A collection that is replaced in Redis while it is copied arrives as its first part.
+	{"import-publishes-a-part", "cmd/internal/redismove TestPartOfAReplacedKeyIsNotImported", `a part of the list`, edits{
 		{"cmd/internal/redismove/import.go", `case err != nil || kind == k.kind:`, `case err != nil || kind != nil:`},
 	}},
 	// A blocking pop of the SDK hangs up when its context ends, and the element is lost.
