@@ -354,6 +354,10 @@ func TestRollingUpgradeFromRelease010(t *testing.T) {
 	upgradeAndGoBack(t, "0.10", 7)
 }
 
+func TestRollingUpgradeFromRelease011(t *testing.T) {
+	upgradeAndGoBack(t, "0.11", 7)
+}
+
 // TestUpgradeIsRolledBackWithoutPreparation: nobody sets a flag. Release 0.7 opens the data of
 // all nodes, and a backup that the new version has made.
 func TestUpgradeIsRolledBackWithoutPreparation(t *testing.T) {
