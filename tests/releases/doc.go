@@ -7,5 +7,6 @@
 //	RELEASE/data.tar.gz   a cluster, backups and embedded stores that it wrote, and their contents
 //
 // TestRecord makes them from a checkout of the release (CONTRIBUTING.md). After that they never
-// change. testdata/exceptions.txt lists what cannot be kept, with the reasons.
+// change. testdata/exceptions.txt lists what cannot be kept, with the reasons. testdata/go.mod
+// keeps all these files out of the archive that go get downloads, so the tests need a clone.
 package releases
