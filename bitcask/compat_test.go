@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -123,4 +124,24 @@ func TestMergesWaitForTheirWindowAndKeepNoReserveIfToldSo(t *testing.T) {
 		}
 		must(t, s.Close())
 	})
+}
+
+func TestBatchClearStillEmptiesTheStore(t *testing.T) {
+	for name, deleteAll := range map[string]func(*Batch){"Clear": (*Batch).Clear, "DeleteAll": (*Batch).DeleteAll} {
+		s := mustOpen(t, tinyOptions(simdisk.NewMem()))
+		must(t, s.Put([]byte("stored"), []byte("v")))
+		var b Batch
+		must(t, b.Put([]byte("before"), []byte("v"), 0))
+		deleteAll(&b)
+		must(t, b.Put([]byte("after"), []byte("v"), 0))
+		must(t, s.Write(&b))
+		var keys []string
+		must(t, s.Scan(nil, func(key, _ []byte) error {
+			keys = append(keys, string(key))
+			return nil
+		}))
+		if !slices.Equal(keys, []string{"after"}) {
+			t.Errorf("%s has left the keys %q", name, keys)
+		}
+	}
 }

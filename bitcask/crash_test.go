@@ -54,7 +54,7 @@ func (h *history) do(s *Store, changes ...change) error {
 		var err error
 		switch {
 		case c.clear:
-			b.Clear()
+			b.DeleteAll()
 		case c.delete:
 			err = b.Delete([]byte(c.key))
 		default:

@@ -137,6 +137,23 @@ func ExampleStore_Write() {
 	// Output: done:1=call ada
 }
 
+func ExampleBatch_Reset() {
+	db, done := openTemp(&bitcask.Options{Ordered: true})
+	defer done()
+
+	var batch bitcask.Batch
+	for _, key := range []string{"first", "second"} {
+		batch.Reset(0, 0) // empties the batch, and keeps its memory
+		check(batch.Put([]byte(key), []byte("x"), 0))
+		check(db.Write(&batch))
+	}
+
+	check(db.Range(nil, printPair))
+	// Output:
+	// first=x
+	// second=x
+}
+
 func ExampleStore_Scan() {
 	db, done := openTemp(nil)
 	defer done()

@@ -108,7 +108,7 @@ func everyFrameStore(t *testing.T) (*simdisk.Mem, map[string]string) {
 		return func(b *Batch) { must(t, b.Put([]byte(key), []byte("value of "+key), 0)) }
 	}
 	add(KindData, "", put("before"))
-	add(KindData, "", func(b *Batch) { b.Clear(); put("a")(b); put("b")(b) })
+	add(KindData, "", func(b *Batch) { b.DeleteAll(); put("a")(b); put("b")(b) })
 	add(KindData, "", func(b *Batch) { must(t, b.Delete([]byte("a"))) })
 	seal(t, s)
 	add(KindData, "", func(b *Batch) { must(t, b.Put([]byte("expires"), []byte("late"), 1<<50)) })

@@ -51,7 +51,7 @@ func TestGroupedWritesBesideAClear(t *testing.T) {
 		for n := range 8 {
 			var b Batch
 			if n == 4 {
-				b.Clear()
+				b.DeleteAll()
 			}
 			must(t, b.Put(fmt.Append(nil, round, n), nil, 0))
 			writers.Go(func() {

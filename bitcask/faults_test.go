@@ -246,7 +246,7 @@ func TestClearedValueIsNotTooLarge(t *testing.T) {
 	if err := s.Write(&b); !errors.Is(err, ErrTooLarge) {
 		t.Errorf("a batch with a value that is too large: %v", err)
 	}
-	b.Clear()
+	b.DeleteAll()
 	must(t, errors.Join(b.Put([]byte("k"), []byte("small"), 0), s.Write(&b)))
 	wantValue(t, s, "k", "small")
 }

@@ -45,7 +45,7 @@ var goldenGone = []string{"deleted", "before the clear", "expired", "never there
 func goldenLog() []Entry {
 	var clears Batch
 	clears.Reset(2, 5000)
-	clears.Clear()
+	clears.DeleteAll()
 	_ = clears.Put([]byte("c"), []byte("after the clear"), 0)
 	return []Entry{
 		{Index: 1, Term: 1, Kind: 1, Data: []byte("opaque"), Ext: []byte("extension")},

@@ -142,7 +142,7 @@ func randomEntries(rng *rand.Rand, m *logModel, n int, term uint64) []Entry {
 		case 2:
 			var b Batch
 			b.Reset(term, 0)
-			b.Clear()
+			b.DeleteAll()
 			_ = b.Put([]byte("k0"), []byte("cleared"), 0)
 			batch = append(batch, Entry{Index: index, Term: term, Data: b.Detach()})
 		case 3:

@@ -83,7 +83,7 @@ func TestPowerLossLeavesTheOldOrTheNewContents(t *testing.T) {
 	must(t, s.Put([]byte("k"), []byte("old")))
 	must(t, saveCheckpoint(s, 1))
 	var b Batch
-	b.Clear()
+	b.DeleteAll()
 	must(t, b.Put([]byte("k"), []byte("new"), 0))
 	must(t, s.Write(&b))
 	must(t, s.files.emptyCheckpoint())

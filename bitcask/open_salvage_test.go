@@ -187,7 +187,7 @@ func TestSalvageTakesAlongWhatMayHaveBeenAcknowledged(t *testing.T) {
 	s := mustOpen(t, replicatedOptions(fs))
 	var wipe Batch
 	wipe.Reset(2, 0)
-	wipe.Clear()
+	wipe.DeleteAll()
 	must(t, s.Append([]Entry{dataEntry(1, 1, 1, "a", "good"), dataEntry(2, 1, 1, "d", "kept"), dataEntry(3, 1, 1, "a", "not yet"), dataEntry(4, 2, 1, "b", "void"),
 		dataEntry(5, 2, 2, "d", ""), {Index: 6, Term: 2, Data: wipe.Detach()}}))
 	must(t, s.Commit(2))

@@ -139,7 +139,7 @@ func TestDumpShowsEveryRecord(t *testing.T) {
 	must(t, s.Put([]byte("a"), []byte("1")))
 	must(t, s.Delete([]byte("a")))
 	var b Batch
-	b.Clear()
+	b.DeleteAll()
 	must(t, b.Put([]byte("b"), []byte("2"), 1<<50))
 	must(t, s.Write(&b))
 	var got []string

@@ -102,7 +102,7 @@ func TestGetsDoNotSeeTheInsideOfABatch(t *testing.T) {
 	})
 	for range 5000 {
 		write()
-		b.Clear()
+		b.DeleteAll()
 		must(t, b.Put(key, []byte("whole"), 0))
 		must(t, db.Write(&b))
 	}

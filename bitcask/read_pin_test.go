@@ -79,7 +79,7 @@ func TestPinsSeeBatchesWholeBesideWritersAndMerges(t *testing.T) {
 	for n := range 300 {
 		var b Batch
 		if n%20 == 0 {
-			b.Clear()
+			b.DeleteAll()
 		}
 		for key := range byte(8) {
 			must(t, b.Put([]byte{key}, fmt.Append(nil, n), 0))

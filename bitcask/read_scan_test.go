@@ -46,7 +46,7 @@ func TestScanIsOneSnapshotWhileAllIsRewritten(t *testing.T) {
 	must(t, s.Scan(nil, func(key, value []byte) error {
 		if len(got) == 0 { // at the first key, replace everything and merge the old files away
 			var b Batch
-			b.Clear()
+			b.DeleteAll()
 			must(t, errors.Join(s.Delete(key), s.Write(&b)))
 			for key := range want {
 				now[key] = "new"

@@ -92,7 +92,7 @@ func writeAnything(s *Store, rng *rand.Rand) error {
 	}
 	var b Batch
 	if rng.IntN(10) == 0 {
-		b.Clear()
+		b.DeleteAll()
 	}
 	return errors.Join(b.Put(key(), value, 0), b.Delete(key()), b.Put(key(), nil, 0), s.Write(&b))
 }

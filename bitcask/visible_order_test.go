@@ -29,7 +29,7 @@ func TestOrderFollowsEveryWrite(t *testing.T) {
 			key := fmt.Sprint("k/", rng.IntN(8000))
 			switch at := []int64{0, 0, now + 1 + rng.Int64N(100), 1 << 60}[rng.IntN(4)]; {
 			case round == 3 && i == 10:
-				b.Clear()
+				b.DeleteAll()
 				clear(expiries)
 			case rng.IntN(4) == 0:
 				must(t, b.Delete([]byte(key)))

@@ -159,9 +159,9 @@ type Batch struct {
 	maxValue int // size of the largest value in bytes
 }
 
-// Reset empties the batch. The parameter term is the Raft term in which the batch is valid, or 0
-// for any. The parameter now is the leader's time in ms since 1970. Reset also invalidates what
-// Bytes returned. To keep the encoded batch, get it from Detach instead.
+// Reset empties the batch. An application passes 0 for both parameters, which are for Raft: term is
+// the term in which the batch is valid, and now is the leader's time in ms since 1970. Reset also
+// invalidates what Bytes returned. To keep the encoded batch, get it from Detach instead.
 func (b *Batch) Reset(term uint64, now int64) {
 	b.buf = append(b.buf[:0], make([]byte, disk.BatchHeaderBytes)...)
 	disk.PutBatchHeader(b.buf, 0, term, now)
@@ -219,8 +219,9 @@ func (b *Batch) Delete(key []byte) error {
 	return nil
 }
 
-// Clear adds a record that removes every key, including those from earlier records of this batch.
-func (b *Batch) Clear() {
+// DeleteAll adds a record that removes every key of the store, and those from earlier records of
+// this batch. To use a batch again, empty it with Reset(0, 0) instead.
+func (b *Batch) DeleteAll() {
 	b.lazyInit()
 	b.buf = b.buf[:disk.BatchHeaderBytes]
 	b.count, b.maxValue = 0, 0

@@ -129,7 +129,7 @@ func (b *distantBucket) fill(ctx context.Context, c *cluster, prefix string, day
 		}
 		batch.Reset(generatedTerm, int64(millis))
 		if i == count-601 {
-			batch.Clear()
+			batch.DeleteAll()
 		} else if err := batch.Put(fmt.Append(nil, "key:", i), make([]byte, 100), 0); err != nil {
 			return err
 		}

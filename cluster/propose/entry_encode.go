@@ -21,7 +21,7 @@ func encode(b *bitcask.Batch, e *entry, term uint64, now int64) ([]byte, error) 
 	b.Reset(term, now)
 	b.Grow(e.size) // growing step by step would leave four times the entry's size as garbage
 	if e.clears {
-		b.Clear()
+		b.DeleteAll()
 	}
 	for i := range e.effects {
 		ef := &e.effects[i]

@@ -123,7 +123,7 @@ func (c *oneKey) record(flushes bool) entrylog.Record {
 	var batch bitcask.Batch
 	batch.Reset(1, time.Now().UnixMilli())
 	if flushes {
-		batch.Clear()
+		batch.DeleteAll()
 	}
 	_ = batch.Put([]byte("state"), []byte(c.state()), 0)
 	return entrylog.Record{Index: c.index, Term: 1, Time: time.Now().UnixMilli(), Data: batch.Bytes()}

@@ -78,7 +78,7 @@ func TestQueuesAreListedByDatabaseAndFollowEveryWrite(t *testing.T) {
 	must(store.Delete([]byte("q:b")))
 	check(0, "nil q:string list", "q:", "10")
 	var b bitcask.Batch
-	b.Clear()
+	b.DeleteAll()
 	must(store.Write(&b))
 	check(0, "nil", "", "10")
 }
