@@ -46,6 +46,28 @@ func TestThrottledDiskPutsOffTheNextSegment(t *testing.T) {
 	})
 }
 
+// docs/reference/limits.md states this number.
+func TestNextSegmentHoldsUpAWriteForFiveSyncs(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		const syncTime = time.Second
+		s := mustOpen(t, replicatedOptions(simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
+			if op.Kind == simdisk.OpSync || op.Kind == simdisk.OpSyncDir {
+				time.Sleep(syncTime)
+			}
+			return nil
+		})))
+		var longest time.Duration
+		for index := uint64(1); s.Stats().Segments < 5; index++ {
+			began := time.Now()
+			commit(t, s, dataEntry(index, 1, 1, "key", strings.Repeat("v", 100)))
+			longest = max(longest, time.Since(began))
+		}
+		if beyondItsOwn := int(longest/syncTime) - 1; beyondItsOwn != 5 {
+			t.Errorf("a write has waited for %d syncs besides its own", beyondItsOwn)
+		}
+	})
+}
+
 // A leader appends while its last entry is being synced.
 func TestFirstSlowSyncPutsOffTheNextSegment(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {

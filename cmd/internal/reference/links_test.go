@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 var (
@@ -18,6 +20,7 @@ var (
 	heading = regexp.MustCompile(`(?m)^#+ +(.*?) *$`)
 	target  = regexp.MustCompile(`\]\([^)]*\)`)
 	former  = regexp.MustCompile(`<a id="([\w-]+)"></a>`)
+	cited   = regexp.MustCompile("`(\\w[\\w/-]*\\.go)`")
 	pointer = regexp.MustCompile(`\b((?:docs|deploy)/[\w/-]+\.md(?:#[\w-]+)?)`)
 )
 
@@ -47,6 +50,35 @@ func TestNamedPagesExist(t *testing.T) {
 				t.Errorf("%s:%d: %v", name, 1+strings.Count(text[:at[0]], "\n"), err)
 			}
 		}
+	}
+}
+
+// A design cites the files of its own package by their names, and all others by their paths.
+func TestCitedSourceFilesExist(t *testing.T) {
+	all := files(t)
+	for _, page := range all {
+		if path.Ext(page) != ".md" || page == "CHANGELOG.md" {
+			continue
+		}
+		for _, match := range cited.FindAllStringSubmatch(withoutBlocks(t, page), -1) {
+			name, folder := match[1], ""
+			if path.Base(page) == "DESIGN.md" && !strings.Contains(name, "/") {
+				folder = path.Dir(page) + "/"
+			}
+			isCited := func(file string) bool {
+				return strings.HasPrefix(file, folder) && strings.HasSuffix("/"+file, "/"+name)
+			}
+			if !slices.ContainsFunc(all, isCited) {
+				t.Errorf("%s cites %s, which ./%s lacks", page, name, folder)
+			}
+		}
+	}
+}
+
+func TestTableOfFormatsHasTheHighestFeatureLevel(t *testing.T) {
+	row := fmt.Sprintf("| [Feature level](../upgrade.md#feature-levels) | %d |", keyspace.KnownLevel)
+	if !strings.Contains(read(t, path.Join(root, "docs/reference/breaking-changes.md")), row) {
+		t.Errorf("docs/reference/breaking-changes.md lacks the row %s", row)
 	}
 }
 
