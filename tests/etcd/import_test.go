@@ -115,3 +115,32 @@ func TestSnapshotGoesToARealEtcdAndBack(t *testing.T) {
 		sameKeys(t, "after the import", connect(t, n), source)
 	}
 }
+
+func TestFileOfACrashedEtcdIsNotImportedWithoutItsLastWrites(t *testing.T) {
+	t.Parallel()
+	n, data, peer := start(t, 1).Nodes[0], filepath.Join(t.TempDir(), "data"), "http://"+harness.FreeAddr(t)
+	run := func(source string, code int, want string) {
+		t.Helper()
+		r := harness.RunCLI(t, testTimeout, "import", source, "--addr", n.Resp)
+		if r.Code != code || !strings.Contains(r.Stdout+r.Stderr, want) {
+			t.Fatalf("%v\nwant exit code %d and %q", r, code, want)
+		}
+	}
+	addr, etcd := startMember(t, etcdProgram(t), "default", data, peer, "default="+peer, "--backend-batch-interval", "1h")
+	source := awaitEtcd(t, addr)
+	for _, key := range []string{"a", "b", "c"} {
+		must(source.Put(testContext(t), key, "v"))(t)
+	}
+	_ = etcd.Kill()
+	file := filepath.Join(data, "member", "snap", "db")
+	run(data, 1, "start etcd on it")
+	run(file, 1, "3 later writes")
+
+	addr, etcd = startMember(t, etcdProgram(t), "default", data, peer, "default="+peer)
+	must(awaitEtcd(t, addr).Put(testContext(t), "d", "v"))(t)
+	if err := etcd.Signal(os.Interrupt); err != nil {
+		t.Fatal(err)
+	}
+	must(etcd.Wait(testTimeout))(t)
+	run(file, 0, "imported 4 keys")
+}

@@ -138,12 +138,13 @@ func etcdProgram(t *testing.T) string {
 	return tool(t, "go.etcd.io/etcd/server/v3")
 }
 
-func startMember(t *testing.T, program, name, data, peer, cluster string) (string, *harness.Process) {
+func startMember(t *testing.T, program, name, data, peer, cluster string, flags ...string) (string, *harness.Process) {
 	t.Helper()
 	addr := harness.FreeAddr(t)
-	process := must(harness.StartProcess(exec.Command(program, "--name", name, "--data-dir", data, "--unsafe-no-fsync", "--bcrypt-cost", "4",
+	flags = append(flags, "--name", name, "--data-dir", data, "--unsafe-no-fsync", "--bcrypt-cost", "4",
 		"--listen-client-urls", "http://"+addr, "--advertise-client-urls", "http://"+addr,
-		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", cluster)))(t)
+		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", cluster)
+	process := must(harness.StartProcess(exec.Command(program, flags...)))(t)
 	t.Cleanup(func() { _ = process.Kill() })
 	return addr, process
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -186,5 +188,78 @@ func TestEtcdDumpWithOnlyEmptyValuesImports(t *testing.T) {
 	wantExit(t, to, 1, "it has a value here", "import", file)
 	if got := fmt.Sprintf("%q", to.Ask("MGET", "a", "b")); got != `["" "kept"]` {
 		t.Error(got)
+	}
+}
+
+// followAdvice starts the redis-server that an error names, on a free port.
+func followAdvice(t *testing.T, advice string) (url string) {
+	t.Helper()
+	found := regexp.MustCompile(`start "(redis-server .*) --port 6390", and run "raftcask import redis://127.0.0.1:6390"`).FindStringSubmatch(advice)
+	if found == nil {
+		t.Fatalf("no server is named in: %s", advice)
+	}
+	addr := harness.FreeAddr(t)
+	host, port, _ := net.SplitHostPort(addr)
+	server, err := rig.StartLogged(exec.Command("sh", "-c", "exec "+found[1]+" --bind "+host+" --port "+port), filepath.Join(t.TempDir(), "log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = server.Kill() })
+	harness.Eventually(t, time.Minute, "the server has loaded its files", func() error {
+		return exec.Command("redis-cli", "-e", "-h", host, "-p", port, "DBSIZE").Run()
+	})
+	return "redis://" + addr
+}
+
+func TestAppendOnlyFilesAreImportedWithTheirLastWrites(t *testing.T) {
+	t.Parallel()
+	to, dir := startWithAPI(t, 1).Nodes[0], filepath.Join(t.TempDir(), "ada's data")
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	source := startSource(t, "--dir", dir, "--appendonly", "yes", "--appendfsync", "always", "--appendfilename", "shop.aof")
+	mustAll(t, source.Redis, "SET early 1", "SAVE", "BGREWRITEAOF")
+	source.await(t, "INFO persistence", "aof_rewrite_in_progress:0")
+	mustAll(t, source.Redis, "SET late 2")
+	_ = source.process.Kill()
+	saved, folder := filepath.Join(dir, "dump.rdb"), filepath.Join(dir, "appendonlydir")
+	base := filepath.Join(folder, "shop.aof.2.base.rdb")
+	if err := os.Chtimes(saved, time.Time{}, time.Now().Add(-time.Minute)); err != nil { // the file system's clock is coarse
+		t.Fatal(err)
+	}
+
+	for _, file := range []string{base, saved} {
+		wantExit(t, to, 1, "imported 1 key", "import", file)
+		wantExit(t, to, 1, `"complete": false`, "verify", file, "--exact", "--output", "json")
+	}
+	for _, given := range []string{dir, folder, saved, base, filepath.Join(folder, "shop.aof.2.incr.aof"), filepath.Join(folder, "shop.aof.manifest")} {
+		mustAll(t, harness.DialRedis(t, to.Resp), "FLUSHALL")
+		r := harness.RunCLI(t, time.Minute, "import", given, "--addr", to.Resp)
+		if r.Code != 1 || strings.Contains(r.Stderr, "such as") {
+			t.Fatalf("%s: %v", given, r)
+		}
+		wantExit(t, to, 0, "imported 2 keys", "import", followAdvice(t, r.Stderr))
+	}
+}
+
+func TestFileOfOneShardIsNotTakenForTheWholeCluster(t *testing.T) {
+	t.Parallel()
+	to := startWithAPI(t, 1).Nodes[0]
+	low, _, _ := startShards(t)
+	mustAll(t, low.Redis, "SAVE")
+	dir := fmt.Sprint(low.Do("CONFIG", "GET", "dir").([]any)[1])
+	wantExit(t, to, 1, "lacks the keys of the others", "import", filepath.Join(dir, "dump.rdb"))
+	wantExit(t, to, 1, "copies all shards", "import", dir)
+}
+
+func TestSettingsThatIncludeAnotherFileMayLackUsers(t *testing.T) {
+	t.Parallel()
+	to, file := startWithAPI(t, 1).Nodes[0], harness.TempDir(t)+"/redis.conf"
+	if err := os.WriteFile(file, []byte("include more.conf\nuser ada on >pw +get ~*\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	wantExit(t, to, 1, `"more.conf" is not read, so users may be missing`, "import", file)
+	if users := fmt.Sprint(to.Ask("ACL", "USERS")); !strings.Contains(users, "ada") {
+		t.Errorf("the users are %s", users)
 	}
 }

@@ -147,6 +147,7 @@ type job struct {
 	sum     summary
 	began   time.Time
 	shown   *cli.Progress
+	inDoubt bool // the source may lack keys
 
 	done, bytes, problems     atomic.Int64
 	unknown                   atomic.Int64 // writes that import has repeated, because their outcome was unknown
@@ -218,7 +219,7 @@ func (j *job) each(work func(context.Context, file, []byte) error) error {
 func (j *job) end(err error, result func() cli.Result) error {
 	j.shown.Stop()
 	j.sum.Files, j.sum.Bytes, j.sum.Problems = j.done.Load(), j.bytes.Load(), j.problems.Load()
-	j.sum.Seconds, j.sum.Retries, j.sum.Complete = max(time.Since(j.began).Seconds(), 0.001), j.sdk.Stats().Retries+uint64(j.unknown.Load()), err == nil
+	j.sum.Seconds, j.sum.Retries, j.sum.Complete = max(time.Since(j.began).Seconds(), 0.001), j.sdk.Stats().Retries+uint64(j.unknown.Load()), err == nil && !j.inDoubt
 	if printErr := j.out.Print(j.cmd.OutOrStdout(), result()); printErr != nil {
 		return printErr
 	}

@@ -69,6 +69,7 @@ type dump struct {
 	// problems has a key and the reason, for each key whose value the file lacks.
 	problems []string
 	warnings []string
+	doubts   []string // why the file lacks keys that its source had
 	// valueless says that no key of etcd has a value. The values may be empty, or the file may have
 	// been written with --keys-only: etcdctl shows no difference.
 	valueless bool

@@ -21,13 +21,11 @@ import (
 
 const (
 	useRestore = `this is a backup: use "raftcask restore"; with --prefix or --key, it brings keys back into a running cluster`
-	useRedis   = `start redis-server on it, and run "raftcask import redis://HOST:PORT"`
-	useEtcd    = `stop etcd, and import its file member/snap/db`
+	useEtcd    = `start etcd on it, and run "raftcask import etcd://HOST:PORT"; its file member/snap/db may lack the last writes`
 	useConsul  = `start Consul on it, and import the output of "consul kv export"`
 )
 
 var (
-	aofHead    = regexp.MustCompile(`^(#TS:\d+\r\n)?\*\d+\r?\n\$\d+\r?\n|^(#.*\n)*file .+ seq \d+ type [bih]`)
 	backupHead = regexp.MustCompile(`^(RCASKSEG|raftcask (manifest|history) )`)
 	backupName = regexp.MustCompile(`^(MANIFEST|HISTORY|.*\.seg)$`)
 	redisName  = regexp.MustCompile(`\.(rdb|aof)($|\.|[-_]\d)`)
@@ -49,8 +47,6 @@ func foreignFile(head string) string {
 		return `this is one file of a backup or of a node: give the whole backup to "raftcask restore"`
 	case rdb.IsFile([]byte(head)):
 		return "this is an RDB file: leave out --format"
-	case aofHead.MatchString(head):
-		return "this is an append-only file of Redis: " + useRedis
 	case at(16, "\xed\xda\x0c\xed"):
 		return `this is a snapshot of etcd, or another file of bbolt: import it as a file of its own, without compression`
 	case at(0, "\xd0\xcf\x11\xe0"):
@@ -112,7 +108,8 @@ type inspection struct {
 
 // file says what to do with the directory of a file, if the file has the data of a database.
 // Whoever stores the file reports the errors of reading it.
-func (in *inspection) file(name string, from io.Reader, depth int) string {
+func (in *inspection) file(path string, from io.Reader, depth int) string {
+	name := filepath.Base(path)
 	if depth == len(in.spent) || in.spent[depth] == maxValueBytes {
 		return ""
 	}
@@ -126,16 +123,16 @@ func (in *inspection) file(name string, from io.Reader, depth int) string {
 	isOpaque := err != nil || unknownPacking != nil
 	hasSuffix := redisName.MatchString(strings.TrimSuffix(name, filepath.Ext(name)))
 	switch {
-	case rdb.IsFile(data):
-		return "this is a data directory of Redis: import each RDB file by itself, such as " + printable(name) + "; if it has append-only files, " + useRedis
-	case aofHead.Match(data):
-		return "this is a data directory of Redis, with the append-only file " + printable(name) + ": " + useRedis
+	case isOfRedis(data) && depth > 0:
+		return "this is data of Redis"
+	case isOfRedis(data):
+		return redisDirectory(path, data)
 	case depth == 0 && backupName.MatchString(name) && backupHead.Match(data):
 		return useRestore + `; if its MANIFEST is lost, "raftcask cask salvage" saves what it has`
 	case in.archiveHasData(data, depth+1):
-		return printable(name) + " is an archive with data of Redis: unpack it, and import its RDB file"
+		return printable(name) + " is an archive with data of Redis: unpack it, and give its directory to import"
 	case isOpaque && redisName.MatchString(name), hasSuffix && bytes.IndexByte(data, 0) >= 0:
-		return printable(name) + " seems to have data of Redis, packed or encrypted: unpack it, and import that file"
+		return printable(name) + " seems to have data of Redis, packed or encrypted: unpack it, and give its directory to import"
 	}
 	in.hasUsers = in.hasUsers || shownUsers.Match(data) || hasUserLine(input.Decode(data))
 	return ""

@@ -110,13 +110,12 @@ func TestCollectionsAreNamedAndNotStored(t *testing.T) {
 
 func TestDoubtfulFilesGetAWarning(t *testing.T) {
 	for text, want := range map[string]string{
-		`[{"key":"a","flags":0,"value":"true"}]`:            "none of the values decodes to text",
-		`{"key":"YQ==","value":"YQ=="}`:                     "look like base64",
-		"key,value,ttl\na,1,60\n":                           `left out: ["ttl"]`,
-		"Title\nkey,value\n":                                `left out: "Title"`,
-		"key,value\na,1.23457E+11\n":                        "a spreadsheet may have changed",
-		`{"kvs":[{"key":"YQ==","value":"YQ=="}],"count":2}`: "counted 2 keys, and the file has only 1",
-		"Option\tContents\na\t1\n":                          "is read as a key",
+		`[{"key":"a","flags":0,"value":"true"}]`: "none of the values decodes to text",
+		`{"key":"YQ==","value":"YQ=="}`:          "look like base64",
+		"key,value,ttl\na,1,60\n":                `left out: ["ttl"]`,
+		"Title\nkey,value\n":                     `left out: "Title"`,
+		"key,value\na,1.23457E+11\n":             "a spreadsheet may have changed",
+		"Option\tContents\na\t1\n":               "is read as a key",
 	} {
 		if d, err := load([]byte(text)); err != nil || !strings.Contains(strings.Join(d.warnings, ""), want) {
 			t.Errorf("%q: %q, %v", text, d.warnings, err)

@@ -60,13 +60,17 @@ func (o *options) importDump(cmd *cobra.Command, sdk *client.Client, source stri
 	return j.end(j.eachPair(d, o.workers, store), func() cli.Result { return movedKeys(j.sum) })
 }
 
-// sayRemarks prints what the parser has left out of a dump, and its doubts.
+// sayRemarks prints what the parser has left out of a dump, and its warnings and doubts.
 func (j *job) sayRemarks(d dump, failed string) {
 	for _, line := range d.skipped {
 		j.shown.Say("skipped: %s", line)
 	}
 	for _, line := range d.warnings {
 		j.shown.Say("warning: %s", line)
+	}
+	for _, line := range d.doubts {
+		j.inDoubt = true
+		j.report(problem(line))
 	}
 	for _, line := range d.problems {
 		j.report(problem(failed + ": " + line))
@@ -174,6 +178,9 @@ func readDump(in *bufio.Reader, limit int64) ([]byte, error) {
 	head, err := in.Peek(in.Size())
 	if what := foreignFile(string(head)); what != "" {
 		return nil, errors.New(what)
+	}
+	if isAppendOnly(head) {
+		return nil, errAppendOnly
 	}
 	var data []byte
 	if err == nil || errors.Is(err, io.EOF) {

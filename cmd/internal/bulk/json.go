@@ -466,7 +466,8 @@ func (p *dumpParser) etcd() error {
 		return errors.New("the file only counts the keys: write it without --count-only")
 	}
 	if counted, _ := count.Int64(); counted > int64(len(p.pairs)+len(p.skipped)) { // 0 if it is absent
-		p.warnf("etcd has counted %d keys, and the file has only %d", counted, len(p.pairs)+len(p.skipped))
+		const doubt = `etcd has counted %d keys, and the file has only %d: write it again without a filter, or remove its field "count" if you want only these`
+		p.doubts = append(p.doubts, fmt.Sprintf(doubt, counted, len(p.pairs)+len(p.skipped)))
 	}
 	p.valueless = len(p.pairs) > 0 && !p.valued
 	return nil

@@ -42,7 +42,7 @@ func (o *options) openSource(cmd *cobra.Command, source string) (_ *sourceFile, 
 	}
 	if err := s.read(cmd.Context(), from, o.format); err != nil {
 		s.close()
-		return nil, err
+		return nil, withRemedy(err, source)
 	}
 	if s.rdb == nil && o.exclude.Any() {
 		s.close()
@@ -50,8 +50,22 @@ func (o *options) openSource(cmd *cobra.Command, source string) (_ *sourceFile, 
 	}
 	if s.rdb != nil {
 		cli.Say(cmd.ErrOrStderr(), "%s is read as an RDB file", sourceName(source))
+		for _, doubt := range doubtsAbout(source, s.rdb.Doubts) {
+			s.rdb.AddDoubt(doubt)
+		}
 	}
 	return s, nil
+}
+
+// withRemedy adds the way to import an append-only file to an error of reading one.
+func withRemedy(err error, source string) error {
+	switch {
+	case errors.Is(err, errAppendOnly):
+		return fmt.Errorf("%w: %s", err, useAppendOnly(source))
+	case errors.Is(err, rdb.ErrBytesFollow):
+		return fmt.Errorf("%w; if this is an append-only file, %s", err, useAppendOnly(source))
+	}
+	return err
 }
 
 func (s *sourceFile) read(ctx context.Context, from io.Reader, format string) error {

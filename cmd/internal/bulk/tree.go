@@ -127,7 +127,7 @@ func (t *tree) walk(trail []string, prefix string) (foreign string) {
 func (t *tree) add(name string, f file) (foreign string) {
 	var found inspection
 	if contents, err := os.Open(f.path); err == nil {
-		foreign = found.file(filepath.Base(name), contents, 0)
+		foreign = found.file(name, contents, 0)
 		_ = contents.Close() // nothing was written
 	}
 	if found.hasUsers {

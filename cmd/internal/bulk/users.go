@@ -36,6 +36,7 @@ type userLine struct {
 type usersFile struct {
 	users       []userLine
 	warnings    []string
+	doubts      []string // why Redis may have had further users
 	channelless []string // users who may log in, and have no rule about channels
 
 	// These come from the other lines of redis.conf.
@@ -152,7 +153,13 @@ func (o *options) importUsers(cmd *cobra.Command, sdk *client.Client, source str
 			return fmt.Errorf("import stopped after %d of %d users; run it again: line %d: user %.100q: %w", i, len(f.users), u.number, u.name, err)
 		}
 	}
-	return o.Output.Print(cmd.OutOrStdout(), importedUsers{len(f.users)})
+	for _, doubt := range f.doubts {
+		cli.Say(cmd.ErrOrStderr(), "%s", doubt)
+	}
+	if err := o.Output.Print(cmd.OutOrStdout(), importedUsers{len(f.users)}); err != nil || f.doubts == nil {
+		return err
+	}
+	return cli.ErrReported
 }
 
 // arrange puts the user who runs the import last, because the change may take that user's rights

@@ -170,7 +170,7 @@ func (f *usersFile) noteSetting(line int, words []string) error {
 			return fmt.Errorf("the users are in %.200q: import that file", words[1])
 		}
 	case "include":
-		f.warnings = append(f.warnings, fmt.Sprintf("line %d: %.200q is not read; if it has users, import it too", line, words[1]))
+		f.doubts = append(f.doubts, fmt.Sprintf("line %d: %.200q is not read, so users may be missing: put its text in place of that line", line, words[1]))
 	}
 	return nil
 }

@@ -2,12 +2,16 @@ package frometcd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
+	"path/filepath"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
 	"github.com/raftcask/raftcask/internal/etcd/snapshot"
 )
@@ -44,6 +48,9 @@ func openSnapshot(name string) (source, error) {
 	if err == nil {
 		s.contents, err = snapshot.Open(file, info.Size())
 	}
+	if err == nil {
+		err = checkLog(name, s.contents.Applied)
+	}
 	if err != nil {
 		s.close()
 		return nil, fmt.Errorf("no key is taken from the snapshot %s: %w", name, err)
@@ -52,6 +59,46 @@ func openSnapshot(name string) (source, error) {
 		s.byID[l.ID] = l
 	}
 	return s, nil
+}
+
+// checkLog refuses a file in a member's folder snap, if the member's log has later writes. The keys
+// are not copied first, because a second import needs a cluster without etcd's keys.
+func checkLog(name string, applied uint64) error {
+	absolute, err := filepath.Abs(name)
+	if err != nil || filepath.Base(filepath.Dir(absolute)) != "snap" {
+		return err
+	}
+	dir := filepath.Join(filepath.Dir(filepath.Dir(absolute)), "wal")
+	entries, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	for _, entry := range entries {
+		if filepath.Ext(entry.Name()) != ".wal" {
+			continue
+		}
+		writes, err := countLaterWrites(filepath.Join(dir, entry.Name()), applied)
+		if err == nil && writes > 0 {
+			err = fmt.Errorf("the log %s has %s that it may lack", dir, cli.Counted(writes, "later write"))
+		}
+		if err != nil {
+			return fmt.Errorf(`%w: start etcd, and run "raftcask import etcd://HOST:PORT"; to import the file as it is, copy it to another folder`, err)
+		}
+	}
+	return nil
+}
+
+func countLaterWrites(name string, applied uint64) (int, error) {
+	log, err := os.Open(name)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = log.Close() }() // it was only read
+	writes, err := snapshot.CountLaterWrites(log, applied)
+	if err != nil {
+		return 0, fmt.Errorf("read the log %s: %w", name, err)
+	}
+	return writes, nil
 }
 
 func (s *saved) close() { _ = s.file.Close() } // it was only read

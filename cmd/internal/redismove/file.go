@@ -27,7 +27,8 @@ import (
 type File struct {
 	*rdb.File
 	rdb.Rest
-	keys map[int]int64 // by database
+	keys   map[int]int64 // by database
+	doubts []error
 }
 
 // CheckFile reads all of a file.
@@ -45,6 +46,10 @@ func CheckFile(ctx context.Context, from io.ReaderAt, size int64) (*File, error)
 	return f, err
 }
 
+// AddDoubt records why the file may lack writes. Its keys are still copied or compared, but the
+// command fails.
+func (f *File) AddDoubt(doubt error) { f.doubts = append(f.doubts, doubt) }
+
 func (f *File) total() (keys int64) {
 	for _, n := range f.keys {
 		keys += n
@@ -52,7 +57,7 @@ func (f *File) total() (keys int64) {
 	return keys
 }
 
-// begin is part of Source. It prints the warnings about the file.
+// begin is part of Source. It prints the warnings and the doubts about the file.
 func (f *File) begin(cmd *cobra.Command, target Target, sum Summary) (*job, error) {
 	target.intoZero = target.Database == 0 && cmd.Flags().Changed("db")
 	if target.isOneDatabase() && len(f.keys) > 1 {
@@ -72,6 +77,7 @@ func (f *File) begin(cmd *cobra.Command, target Target, sum Summary) (*job, erro
 	for _, warning := range f.Warnings {
 		j.shown.Say("warning: %s", warning)
 	}
+	j.reportDoubts(f.doubts)
 	return j, nil
 }
 

@@ -15,8 +15,8 @@
 //
 // Neither reports a success on doubt. They refuse a server that says that its data may be old or
 // incomplete, and look again at the end (state.go). What a server does not tell counts as a
-// problem. Of a Redis Cluster, they read every shard (node.go). If a server has Sentinels, these say
-// who the master is (installation.go).
+// problem, and so does a file that may lack writes. Of a Redis Cluster, they read every shard
+// (node.go). If a server has Sentinels, these say who the master is (installation.go).
 //
 // verify reads the same pages from the source, and looks each member up in the cluster. Together
 // with equal lengths, that shows equal contents, whatever order each side has.
@@ -130,6 +130,8 @@ type job struct {
 	shown  *cli.Progress
 	moves  bool // it is part of a move, in which nothing may expire earlier than in the source
 
+	inDoubt bool // the source may lack writes
+
 	done, problems, gone atomic.Int64
 	members              atomic.Int64 // of the keys that take several steps
 }
@@ -171,11 +173,17 @@ func (s Server) begin(cmd *cobra.Command, target Target, sum Summary) (*job, err
 	if len(source.nodes) > 1 {
 		j.shown.Say("%s belongs to a Redis Cluster: reading all of its %d shards", source.options.Addr, len(source.nodes))
 	}
-	for _, doubt := range source.doubts {
+	j.reportDoubts(source.doubts)
+	return j, nil
+}
+
+// reportDoubts counts each reason why the source may lack writes as a problem.
+func (j *job) reportDoubts(doubts []error) {
+	for _, doubt := range doubts {
+		j.inDoubt = true
 		j.problems.Add(1)
 		j.shown.Say("%v", doubt)
 	}
-	return j, nil
 }
 
 // end checks the source again, and prints the summary. err is why the work ended early.
@@ -185,7 +193,7 @@ func (j *job) end(err error, result func() cli.Result) error {
 	}
 	j.shown.Stop()
 	j.sum.Keys, j.sum.Problems, j.sum.Gone = j.done.Load(), j.problems.Load(), j.gone.Load()
-	j.sum.Seconds, j.sum.Complete = time.Since(j.began).Seconds(), err == nil && (j.source == nil || j.source.doubts == nil)
+	j.sum.Seconds, j.sum.Complete = time.Since(j.began).Seconds(), err == nil && !j.inDoubt
 	if printErr := j.target.Print(j.cmd.OutOrStdout(), result()); printErr != nil {
 		return printErr
 	}

@@ -68,7 +68,30 @@ func (f *File) at(offset int64) *decoder {
 // Rest is what a file has besides its keys.
 type Rest struct {
 	Libraries [][]byte // the code of each library of functions
-	Warnings  []string // what Scan has passed over, and what the file may lack
+	Warnings  []string // what Scan has passed over, and what it could not check
+	Doubts
+}
+
+// Doubts has what a file says about writes that it may lack.
+type Doubts struct {
+	// IsBase is true for the base of an append-only file. The later writes are in other files.
+	IsBase bool
+	// IsShard is true for the file of one shard of a cluster. Redis says so from 7.4 on.
+	IsShard bool
+}
+
+// ErrBytesFollow is the error for a file that goes on after its end, as an append-only file does
+// before Redis 7.
+var ErrBytesFollow = errors.New("more bytes follow the end")
+
+// DoubtsOf returns the doubts of a file that begins with these bytes. A file states them before its
+// first key.
+func DoubtsOf(head []byte) Doubts {
+	s := NewFile(bytes.NewReader(head), int64(len(head))).newScanner()
+	for err := attempt(s.readSignature); err == nil && s.key == nil && !s.ended; {
+		err = attempt(s.record)
+	}
+	return s.rest.Doubts
 }
 
 // Scan checks all of a file, and passes each key to visit, until that returns an error. Its own
@@ -77,8 +100,7 @@ type Rest struct {
 //
 // The memory grows with the longest string, and with the consumers of one stream.
 func (f *File) Scan(visit func(*Key) error) (Rest, error) {
-	s := &scanner{decoder: f.at(0), templates: map[uint64][][]byte{}}
-	s.scanning = true
+	s := f.newScanner()
 	if err := attempt(s.readSignature); err != nil {
 		return Rest{}, s.place(err)
 	}
@@ -113,6 +135,12 @@ type scanner struct {
 	begin   int64 // of the present record
 	key     *Key  // of the present record, once its name is known
 	lastKey *Key
+}
+
+func (f *File) newScanner() *scanner {
+	s := &scanner{decoder: f.at(0), templates: map[uint64][][]byte{}}
+	s.scanning = true
+	return s
 }
 
 func (s *scanner) place(err error) error {
@@ -152,7 +180,7 @@ func (s *scanner) record() {
 	case codeKeyMeta:
 		s.keyMeta()
 	case codeSlot:
-		s.warn(oneShard)
+		s.rest.IsShard = true
 		s.length()
 		fallthrough
 	case codeSizes:
@@ -218,20 +246,16 @@ func (s *scanner) keyMeta() {
 	}
 }
 
-const oneShard = "the file is from one shard of a cluster: the other shards have files of their own"
-
 func (s *scanner) property(name, value string) {
 	switch {
 	case name == "slot-info":
-		s.warn(oneShard)
+		s.rest.IsShard = true
 	case name == "lua":
 		s.warn("the cached scripts are left out: clients send them again")
 	case value == "1" && slices.Contains([]string{"aof-base", "aof-preamble"}, name):
-		s.warn("the file is the base of an append-only file, and lacks the writes after it: " + useServer)
+		s.rest.IsBase = true
 	}
 }
-
-const useServer = `start its server on the whole directory, and import from there, or run SAVE`
 
 // readEnd compares the checksum, and refuses whatever follows it.
 func (s *scanner) readEnd() {
@@ -248,7 +272,7 @@ func (s *scanner) readEnd() {
 		left = 0
 	}
 	if left > 0 {
-		must(fmt.Errorf("%d more bytes follow the end; if this is an append-only file, %s", left, useServer))
+		must(fmt.Errorf("%d %w", left, ErrBytesFollow))
 	}
 	s.ended = true
 }

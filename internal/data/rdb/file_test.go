@@ -99,19 +99,17 @@ func laterForms() map[string][]byte {
 	group := "\x01g\x07\x01\x02" + "\x02" + raw(5, 0) + timestamp(1) + "\x01" + raw(6, 0) + timestamp(0) + "\x02" +
 		"\x01\x01c" + timestamp(1) + timestamp(1) + "\x01" + raw(5, 0) + "\x01" + raw(6, 0)
 	return map[string][]byte{
-		"k: a=1 b=x l: a=y b=z":                             fileOf(redis, template, "\x1e\x01k", listpackOf(5, 1, "x"), "\x20\x01l\x05\x01y\x01z"),
-		`type "array" k: v=`:                                fileOf(redis, "\x1c\x01a\x02\x01\x07\x00\x00\x01x\x09\x01", timestamp(3), text),
-		"[{{5 0} 0 1 1} {{6 0} -1 0 2}] <nil> {5 0}":        fileOf(redis, "\x1b\x01s", someEntries, "\x05\x00\x06\x00\x03\x01", group, "\x01\x01\x00\x00\x00"),
-		"k: v= what modules have attached":                  fileOf(redis, "\xf3\x01name\x02\x05\x00", text),
-		"k: v= what the module AAAAAAAAA keeps":             fileOf(redis, "\xf7\x01\x02\x02\x05\x01x\x00", text),
-		"k: v= the file is from one shard":                  fileOf(redis, "\xf4\x01\x01\x00", text),
-		"k: v= the file is the base of an append-only file": fileOf(redis, "\xfa\x08aof-base\xc0\x01", text),
-		"k: v= the file has no checksum":                    []byte(redis + text + "\xff\x00\x00\x00\x00\x00\x00\x00\x00"),
-		"k: v=":                                             append(fileOf(redis, text), strings.Repeat("a1", 20)...),
-		"14 more bytes follow the end":                      append(fileOf(redis, text), "*1\r\n$4\r\nPING\r\n"...),
-		"its type 24 is unknown":                            fileOf("VALKEY081\x18\x01k"),
-		"taking over slots":                                 fileOf("VALKEY080\xf3"),
-		"before 2.6":                                        []byte("REDIS0003\xff"),
+		"k: a=1 b=x l: a=y b=z":                      fileOf(redis, template, "\x1e\x01k", listpackOf(5, 1, "x"), "\x20\x01l\x05\x01y\x01z"),
+		`type "array" k: v=`:                         fileOf(redis, "\x1c\x01a\x02\x01\x07\x00\x00\x01x\x09\x01", timestamp(3), text),
+		"[{{5 0} 0 1 1} {{6 0} -1 0 2}] <nil> {5 0}": fileOf(redis, "\x1b\x01s", someEntries, "\x05\x00\x06\x00\x03\x01", group, "\x01\x01\x00\x00\x00"),
+		"k: v= what modules have attached":           fileOf(redis, "\xf3\x01name\x02\x05\x00", text),
+		"k: v= what the module AAAAAAAAA keeps":      fileOf(redis, "\xf7\x01\x02\x02\x05\x01x\x00", text),
+		"k: v= the file has no checksum":             []byte(redis + text + "\xff\x00\x00\x00\x00\x00\x00\x00\x00"),
+		"k: v=":                                      append(fileOf(redis, text), strings.Repeat("a1", 20)...),
+		"14 more bytes follow the end":               append(fileOf(redis, text), "*1\r\n$4\r\nPING\r\n"...),
+		"its type 24 is unknown":                     fileOf("VALKEY081\x18\x01k"),
+		"taking over slots":                          fileOf("VALKEY080\xf3"),
+		"before 2.6":                                 []byte("REDIS0003\xff"),
 	}
 }
 
@@ -119,6 +117,26 @@ func TestFileIsReadWholeOrSaysWhatItLeavesOut(t *testing.T) {
 	for want, data := range laterForms() {
 		if got := describe(data); !strings.Contains(got, want) {
 			t.Errorf("got %s\nwant %s", got, want)
+		}
+	}
+}
+
+func TestFileSaysThatItMayLackWrites(t *testing.T) {
+	const key = "\x00\x01k\x01v"
+	for record, want := range map[string]Doubts{
+		"\xfa\x08aof-base\xc0\x00":     {},
+		"\xfa\x08aof-base\xc0\x01":     {IsBase: true},
+		"\xfa\x0caof-preamble\xc0\x01": {IsBase: true},
+		"\xf4\x01\x01\x00":             {IsShard: true},
+		"\xfa\x09slot-info\x051,1,0":   {IsShard: true},
+	} {
+		data := fileOf("REDIS0012", record, key)
+		rest, err := scan(data, func(*Key) error { return nil })
+		if err != nil || rest.Doubts != want || rest.Warnings != nil {
+			t.Errorf("%q: %+v, %v", record, rest, err)
+		}
+		if got := DoubtsOf(data[:signatureBytes+len(record)+1]); got != want {
+			t.Errorf("%q: the beginning has %+v", record, got)
 		}
 	}
 }

@@ -29,6 +29,8 @@ type File struct {
 	Revision int64
 	Leases   []Lease
 	Users    int
+	// Applied is the index of the last entry of etcd's log that the file has, or 0 if it does not say.
+	Applied uint64
 
 	in        io.ReaderAt
 	size      int64
@@ -88,7 +90,7 @@ func Open(in io.ReaderAt, size int64) (*File, error) {
 	if f.buckets[keyBucket] == nil || f.buckets[metaBucket] == nil {
 		return nil, errors.New("this is a file of bbolt, but not one of etcd")
 	}
-	return f, errors.Join(f.walk(f.buckets[keyBucket], f.checkVersion), f.walk(f.buckets[metaBucket], f.readCompaction), f.walk(f.buckets[leaseBucket], f.readLease),
+	return f, errors.Join(f.walk(f.buckets[keyBucket], f.checkVersion), f.walk(f.buckets[metaBucket], f.readProgress), f.walk(f.buckets[leaseBucket], f.readLease),
 		f.walk(f.buckets[usersBucket], func([]byte, []byte, int64) error { f.Users++; return nil }))
 }
 
@@ -241,7 +243,11 @@ func (f *File) checkVersion(place, value []byte, _ int64) error {
 	return nil
 }
 
-func (f *File) readCompaction(key, value []byte, _ int64) error {
+// readProgress reads how far etcd has applied its log, and how far it has compacted its history.
+func (f *File) readProgress(key, value []byte, _ int64) error {
+	if string(key) == appliedKey && len(value) == 8 {
+		f.Applied = binary.BigEndian.Uint64(value)
+	}
 	if string(key) != finishedKey && string(key) != scheduledKey {
 		return nil
 	}
