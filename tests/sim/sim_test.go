@@ -81,6 +81,7 @@ var keptSeeds = map[string]uint64{
 	"a job returns when the leading zone is cut off":    report.Bare + 3333527668,
 	"a deposed leader's refusal keeps a member unready": report.Bare + 836194330065,
 	"a restored node votes before gossip works":         report.Bare + 17,
+	"a new segment delays the end of a lease":           828479141761,
 }
 
 func TestSeedGivesTheSameTrace(t *testing.T) {

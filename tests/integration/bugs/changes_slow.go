@@ -37,6 +37,10 @@ var slowChanges = []change{
 	{"lease-clock-loses-on-slow-disks", "internal/server TestLeaseEndsOnTimeOnSlowDisks", `has ended after`, edits{
 		{"internal/data/leaseclock/leaseclock.go", `maxTickMillis + 2*c.Commit`, `int64(maxTickMillis)`},
 	}},
+	// One new segment makes a leader's disk look often slow, and a dead holder's lease ends late.
+	{"one-delay-counts-twice", "cluster/internal/saferaft/disklog TestOneDelayOfALeadersDiskIsReportedOnce", `the delays are`, edits{
+		{"cluster/internal/saferaft/disklog/watch.go", `diskOp{what, w.now, n > 0}`, `diskOp{what, w.now, false}`},
+	}},
 	// Watchers hear nothing at a leader whose disk hangs, while another one takes writes.
 	{"hung-leader-keeps-watchers", "cluster TestWatcherLeavesALeaderWhoseDiskHangs", `still waits`, edits{
 		{"cluster/pace.go", ` && g.watch.Stalled() == nil`, ``},

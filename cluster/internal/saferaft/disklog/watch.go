@@ -32,6 +32,7 @@ type Watch struct {
 
 	mu       sync.Mutex
 	now      time.Duration // the time that Run has counted, without pauses
+	noSync   time.Duration // the part of now in which no sync was running
 	answered time.Duration // when the disk has last answered; see Listen
 	running  map[uint64]diskOp
 	next     uint64
@@ -66,6 +67,7 @@ type measuredSync struct{ took, ended time.Duration }
 type diskOp struct {
 	what  string
 	since time.Duration
+	syncs bool
 }
 
 // NewWatch returns a watch that calls onFatal after the limit. onFatal ends the process.
@@ -83,7 +85,7 @@ func (w *Watch) BeginSyncs(what string, n int) (done func()) {
 	defer w.mu.Unlock()
 	w.next++
 	id := w.next
-	w.running[id] = diskOp{what, w.now}
+	w.running[id] = diskOp{what, w.now, n > 0}
 	return func() {
 		if took := w.end(id, time.Since(began), n); n > 0 {
 			w.OnSync(took)
@@ -92,21 +94,23 @@ func (w *Watch) BeginSyncs(what string, n int) (done func()) {
 }
 
 // BeginWrite is Begin for an operation that usually needs no sync. It may still wait for one, as
-// when it begins a segment. OnSync is told of such a wait.
+// when it begins a segment. OnSync is told of such a wait, less the time in which a sync was running.
+// That sync waits for the same cause and is reported itself, and a single delay that was reported
+// twice would look like a disk that is often slow.
 func (w *Watch) BeginWrite(what string) (done func()) {
-	since, end := w.counted(), w.Begin(what)
+	since, end := w.timeWithoutSync(), w.Begin(what)
 	return func() {
 		end()
-		if took := w.counted() - since; took > 2*w.look() {
+		if took := w.timeWithoutSync() - since; took > 2*w.look() {
 			w.OnSync(took)
 		}
 	}
 }
 
-func (w *Watch) counted() time.Duration {
+func (w *Watch) timeWithoutSync() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.now
+	return w.noSync
 }
 
 // end records the end of an operation with n syncs, and returns the time of each.
@@ -233,5 +237,12 @@ func (w *Watch) look() time.Duration {
 func (w *Watch) pass(elapsed time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.now += min(elapsed, w.limit/20)
+	elapsed = min(elapsed, w.limit/20)
+	w.now += elapsed
+	for _, op := range w.running {
+		if op.syncs {
+			return
+		}
+	}
+	w.noSync += elapsed
 }

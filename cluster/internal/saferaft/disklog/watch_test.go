@@ -1,6 +1,8 @@
 package disklog
 
 import (
+	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -48,6 +50,45 @@ func TestOneSlowSyncMakesNoSlowDisk(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A leader appends while it syncs, so both can wait for one new segment, or for one hang.
+func TestOneDelayOfALeadersDiskIsReportedOnce(t *testing.T) {
+	const ms = time.Millisecond
+	type span struct{ from, to time.Duration }
+	for name, c := range map[string]struct {
+		write, sync span
+		want        []time.Duration
+	}{
+		"the sync waits for the write": {span{50 * ms, 3050 * ms}, span{150 * ms, 3550 * ms}, []time.Duration{3400 * ms}},
+		"the write waits for the sync": {span{150 * ms, 3150 * ms}, span{50 * ms, 3050 * ms}, []time.Duration{3000 * ms}},
+		"the write waits alone":        {span{50 * ms, 3050 * ms}, span{3150 * ms, 3650 * ms}, []time.Duration{3000 * ms, 500 * ms}},
+		"the write outlasts the sync":  {span{150 * ms, 3050 * ms}, span{50 * ms, 550 * ms}, []time.Duration{500 * ms, 2500 * ms}},
+	} {
+		vtime.Test(t, func(t *testing.T) {
+			watch, reported := NewWatch(10*time.Second, func(error) {}), make(chan time.Duration, 2)
+			watch.OnSync = func(took time.Duration) { reported <- took }
+			go watch.Run(t.Context())
+			run := func(s span, begin func() (done func())) {
+				time.Sleep(s.from)
+				done := begin()
+				time.Sleep(s.to - s.from)
+				done()
+			}
+			var both sync.WaitGroup
+			both.Go(func() { run(c.write, func() func() { return watch.BeginWrite("append to the log") }) })
+			both.Go(func() { run(c.sync, func() func() { return watch.BeginSyncs("sync the log", 1) }) })
+			both.Wait()
+			close(reported)
+			var got []time.Duration
+			for took := range reported {
+				got = append(got, took)
+			}
+			if !slices.Equal(got, c.want) {
+				t.Errorf("%s: the delays are %v, want %v", name, got, c.want)
+			}
+		})
+	}
 }
 
 func TestIdleNodeForgetsASyncThatHungLongAgo(t *testing.T) {
