@@ -148,7 +148,12 @@ func (c *Client) waitOnce(ctx context.Context, command func(wait time.Duration) 
 	}
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(grace, cancel) })
 	defer stop()
-	return c.one(call, r)
+	began := time.Now()
+	result := c.one(call, r)
+	if time.Since(began) > wait+c.core.suspicion { // the node may be a former leader that lags
+		c.nodes.look()
+	}
+	return result
 }
 
 // LRange returns the elements of a list from start to stop, both included. Negative positions count

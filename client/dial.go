@@ -97,6 +97,9 @@ func (c *conn) greet(ctx context.Context, password string) (view, error) {
 	}
 	if c.node.core.pinned { // it needs no leader, and its commands must keep their order
 		greeting = []request{greeting[0], {name: "CLIENT", args: []string{"CAPA", "FAREWELL"}}}
+		if len(opts.Addrs) > 1 { // Dial has a choice
+			greeting = append(greeting, request{name: "INFO", args: []string{"raft"}})
+		}
 	}
 	if opts.Database != 0 {
 		greeting = append(greeting, request{name: "SELECT", args: []string{number(int64(opts.Database))}})
@@ -126,7 +129,10 @@ func (c *conn) greet(ctx context.Context, password string) (view, error) {
 		}
 		replies[i] = reply
 	}
-	if c.node.core.pinned {
+	switch pinned := c.node.core.pinned; {
+	case pinned && len(opts.Addrs) > 1:
+		return readView(c.node.addr, replies[2]), nil
+	case pinned:
 		return view{}, nil
 	}
 	if _, refused := replies[1].(errorReply); !refused && replies[1] != "PONG" {
@@ -232,7 +238,8 @@ func (t *topology) connected(n *node, l lane, c *conn, v view, err error) {
 	t.learnLocked(n, v)
 	if !t.met {
 		t.met = true
-		t.discoverLocked(time.Now()) // the first node has named the others
+		t.metAt = time.Now()
+		t.discoverLocked(t.metAt) // the first node has named the others
 	}
 }
 

@@ -13,14 +13,22 @@ import (
 // leader, repeats nothing, and does not connect again. After any error that is not a *ServerError,
 // the outcome of an unanswered write is unknown, and the Conn is closed.
 //
+// While a Conn with several addresses has subscriptions, it checks its node once a second. If that
+// node is frozen, cut off or lagging for some seconds, and another one is well, Receive returns an
+// error. Dial again then.
+//
 // One goroutine may call Send while another one calls Receive. Any goroutine may call Close.
 type Conn struct {
 	conn   *conn
+	guard  *guard
 	pushed bool
 }
 
-// Dial connects to the first of opts.Addrs that accepts the connection and the login. Of the
-// options it uses those for the login, TLS, the database, the name and dialing.
+func newPinnedConn(c *conn) *Conn { return &Conn{conn: c, guard: newGuard(c)} }
+
+// Dial connects to the first of opts.Addrs that accepts the connection and the login. It passes over
+// a node that lags or is cut off, unless all do. Of the options it uses those for the login, TLS,
+// the database, the name and dialing.
 func Dial(ctx context.Context, opts Options) (*Conn, error) {
 	opts.Addrs = slices.Clone(opts.Addrs)
 	if err := opts.fill(); err != nil {
@@ -28,23 +36,41 @@ func Dial(ctx context.Context, opts Options) (*Conn, error) {
 	}
 	pinned := &core{opts: opts, ctx: ctx, pinned: true}
 	var errs []error
+	var lagging *conn // to the first node that lags
 	for _, addr := range opts.Addrs {
 		n := &node{core: pinned, addr: addr}
-		c, _, err := n.dial()
-		if err == nil {
-			return &Conn{conn: c}, nil
+		c, v, err := n.dial()
+		switch {
+		case err != nil:
+			errs = append(errs, n.dialError(err))
+		case !v.lags:
+			if lagging != nil {
+				_ = lagging.net.Close() // no reply is due
+			}
+			return newPinnedConn(c), nil
+		case lagging == nil:
+			lagging = c
+		default:
+			_ = c.net.Close() // no reply is due
 		}
-		if refused, ok := errors.AsType[loginError](err); ok {
-			err = &ServerError{Command: "HELLO", Text: string(refused.errorReply)}
-		} else if undecided, ok := errors.AsType[undecidedLogin](err); ok {
-			err = &ServerError{Command: "HELLO", Text: string(undecided.errorReply)}
-		}
-		if len(opts.Addrs) > 1 {
-			err = n.because(err)
-		}
-		errs = append(errs, err)
+	}
+	if lagging != nil {
+		return newPinnedConn(lagging), nil
 	}
 	return nil, errors.Join(errs...)
+}
+
+// dialError returns an error of dial as the callers of Dial get it.
+func (n *node) dialError(err error) error {
+	if refused, ok := errors.AsType[loginError](err); ok {
+		err = &ServerError{Command: "HELLO", Text: string(refused.errorReply)}
+	} else if undecided, ok := errors.AsType[undecidedLogin](err); ok {
+		err = &ServerError{Command: "HELLO", Text: string(undecided.errorReply)}
+	}
+	if len(n.core.opts.Addrs) > 1 {
+		return n.because(err)
+	}
+	return err
 }
 
 // Addr returns the address that was dialed.
@@ -85,6 +111,9 @@ func (c *Conn) Receive(ctx context.Context) (reply any, err error) {
 	if text, refused := reply.(errorReply); refused {
 		return nil, &ServerError{Command: "reply", Text: string(text)}
 	}
+	if err == nil && c.pushed {
+		c.guard.notePush(reply)
+	}
 	return reply, err
 }
 
@@ -100,6 +129,8 @@ func (c *Conn) until(ctx context.Context, transfer func() error) error {
 	switch {
 	case !inTime:
 		err = context.Cause(ctx)
+	case err != nil && c.guard.closed.Load():
+		err = fmt.Errorf("%w: %w", errHungUp, errUnwell)
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		err = fmt.Errorf("%w: %w", errHungUp, err)
 	}
@@ -110,4 +141,7 @@ func (c *Conn) until(ctx context.Context, transfer func() error) error {
 }
 
 // Close closes the connection.
-func (c *Conn) Close() error { return c.conn.net.Close() }
+func (c *Conn) Close() error {
+	c.guard.end()
+	return c.conn.net.Close()
+}

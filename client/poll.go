@@ -4,7 +4,8 @@ package client
 // keeps and that any node understands. A poll moves the cursor only when it returns the events.
 //
 // Each poll sends CHANGES on the watch's own connection. After a failure it tries the other nodes,
-// also if the cursor is too old, because another node may have a longer log.
+// also if the cursor is too old, because another node may have a longer log. Between two polls, a
+// watch also leaves a node that lags (topology_watches.go).
 
 import (
 	"context"
@@ -32,15 +33,20 @@ type watch struct {
 	existing, noValues bool
 	cursor             Cursor // If it is empty, the watch begins now.
 	brief              bool   // A poll blocks only for briefBlock.
+	atLeader           bool   // It prefers the leader to all other nodes.
 
-	conn     *conn            // It serves this watch alone, and may be nil.
-	failed   map[string]error // It says why each node has failed since the last answer or round.
-	answered bool             // A node has answered, so the watch no longer gives up.
-	lasts    bool             // It is a Watch, which outlasts outages once the Client has met a node.
+	conn      *conn            // It serves this watch alone, and may be nil.
+	failed    map[string]error // It says why each node has failed since the last answer or round.
+	answered  bool             // A node has answered, so the watch no longer gives up.
+	lasts     bool             // It is a Watch, which outlasts outages once the Client has met a node.
+	hadEvents bool             // The last poll has returned events.
 }
 
 // poll returns the next events, and moves the cursor. It asks the nodes in turn.
 func (w *watch) poll(ctx context.Context, block bool) ([]Event, error) {
+	if w.conn != nil && w.client.nodes.hasBetterNode(w.conn.node, w.atLeader, w.hadEvents) {
+		w.leave()
+	}
 	r := w.request(block)
 	began := time.Now()
 	observer := w.client.core.begin(ctx, []request{r})
@@ -111,6 +117,9 @@ func (w *watch) try(o *operation, r request, e *effort) outcome {
 			if err != nil {
 				err = n.because(err)
 				w.failed[n.addr] = err
+				if o.over() == nil {
+					t.shun(n)
+				}
 			}
 		}
 		if login, ok := errors.AsType[loginError](err); ok && n == nil {
@@ -137,27 +146,39 @@ func (w *watch) try(o *operation, r request, e *effort) outcome {
 		return got[0]
 	}
 	w.failed[n.addr] = got[0].err
+	// A broken connection or an old cursor says nothing against the node, and has cost no time.
+	_, declined := errors.AsType[errorReply](got[0].err)
+	if o.overdue > 0 || (declined && !errors.Is(got[0].err, ErrTooOld)) {
+		t.shun(n)
+	}
 	t.keep(w.conn, err == nil)
 	w.conn = nil
 	return got[0]
 }
 
-// pickNode returns a node that has not failed this watch. After all have, they get another turn,
-// unless one of them has said that the cursor is too old.
+// pickNode returns a node that has not failed this watch, and if possible one that is well. After
+// all have failed, they get another turn, unless one of them has said that the cursor is too old.
 func (w *watch) pickNode(o *operation) (*node, error) {
 	t := w.client.nodes
 	if w.failed == nil {
 		w.failed = map[string]error{}
 	}
-	c, err := t.pick(o, way{lane: readLane, anyone: true}) // any node will do, so watches spread over the cluster
+	c, err := t.pick(o, way{lane: readLane, anyone: !w.atLeader})
 	if err != nil {
 		return nil, err
 	}
-	if w.failed[c.node.addr] == nil {
-		return c.node, nil
-	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	now, hasFailed := time.Now(), w.failed[c.node.addr] != nil
+	if !hasFailed && c.node.isWell(now) {
+		return c.node, nil
+	}
+	if n := t.wellNodeLocked(w.failed, now); n != nil {
+		return n, nil
+	}
+	if !hasFailed {
+		return c.node, nil
+	}
 	if i := slices.IndexFunc(t.order, func(addr string) bool { return w.failed[addr] == nil }); i >= 0 {
 		return t.nodes[t.order[i]], nil
 	}
@@ -222,6 +243,7 @@ func (w *watch) conclude(r *request, last *outcome, e *effort) ([]Event, error) 
 	}
 	w.cursor = cursor
 	w.answered = true
+	w.hadEvents = len(events) > 0
 	return events, nil
 }
 

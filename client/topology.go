@@ -70,6 +70,7 @@ type node struct {
 	failedAt  time.Time // The node last answered then that it could not serve a command.
 	deposed   time.Time // The client learned then that the node had lost its leadership.
 	failure   error     // It is the error of the last dial, or nil if that has worked.
+	standing  standing
 }
 
 // because adds the node's address to an error.
@@ -87,8 +88,9 @@ type topology struct {
 	order   []string // It has all known addresses, those from Options first.
 	next    int      // It is the position of turnLocked, which takes the addresses in turn.
 	conns   map[*conn]struct{}
-	met     bool   // A node has answered.
-	cluster string // It is the id of the first cluster that was reached, or empty.
+	met     bool      // A node has answered.
+	metAt   time.Time // The first one answered then.
+	cluster string    // It is the id of the first cluster that was reached, or empty.
 
 	leader    string    // It is the leader's address, or empty while that is unknown.
 	term      uint64    // It is the highest term in which the client has known a leader.

@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// look asks who leads, unless that has just been done. The callers come once in each discoverSoon.
+// look asks who leads, unless that has just been done. Some callers come once in each discoverSoon.
 func (t *topology) look() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -136,6 +136,7 @@ func (t *topology) ask(n *node, c *conn) {
 // leader, because they may not have noticed the loss yet.
 func (t *topology) learnLocked(n *node, v view) {
 	n.zone = v.zone
+	n.standing.noteLag(v.lags, time.Now())
 	for _, addr := range v.nodes {
 		t.addLocked(addr)
 	}
@@ -165,6 +166,9 @@ func (t *topology) learnLocked(n *node, v view) {
 	if isBack {
 		next.downUntil = time.Time{}
 		t.discoverLocked(now)
+	}
+	if v.term > t.term {
+		t.endShunsLocked()
 	}
 	t.leader = v.leader
 	t.term = v.term
@@ -206,6 +210,7 @@ type view struct {
 	recovered string // "raftcask recover" has made a cluster with this id from one of the nodes.
 	receipts  bool   // The cluster has the feature level of ONCE.
 	leads     bool   // The node says that it leads.
+	lags      bool   // The node shows writes late, or not at all.
 	leader    string // It is the leader's address: the one that was dialed, if the node leads.
 	zone      string
 	term      uint64
@@ -226,6 +231,8 @@ func readView(self string, info any) view {
 	level, _ := strconv.Atoi(fields["raft_feature_level"])     // 0 for a release without levels
 	v.receipts = level >= 1
 	v.leads = fields["raft_role"] == "leader"
+	isCutOff := v.cluster != "" && fields["raft_leader_id"] == "" // release 0.11 has no raft_lagging
+	v.lags = fields["raft_lagging"] == "1" || (isCutOff && !v.leads)
 	if v.leads {
 		v.leader = self
 	} else if addr := fields["raft_leader_addr"]; validAddr(addr) {

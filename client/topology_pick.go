@@ -9,6 +9,8 @@ package client
 //  3. One to the leader, unless any node may answer.
 //  4. One to the next node in turn. Just after the loss of a leader, writes wait instead.
 //
+// A new client waits a moment for another node if the first one that answers lags.
+//
 // It never returns a connection that is known to be dead, or whose node is silent.
 
 import (
@@ -79,9 +81,10 @@ func (t *topology) pickLocked(o *operation, w way, begin time.Time) (*conn, erro
 		if n.reached && n.mayDial(l, now) {
 			t.connectLocked(n, l) // the other nodes serve until the connection works
 		}
-		// Without this wait, the call could go to the last leader, which may be cut off.
-		dialsNewLeader := n.dialing[l] && now.Sub(t.changedAt) < stagger
-		if dialsNewLeader {
+		// Without this wait, the call could go to the last leader, which may be cut off or slow.
+		isNewLeader := !t.changedAt.IsZero()
+		justBegun := now.Sub(t.changedAt) < stagger || now.Sub(n.dialed) < stagger
+		if isNewLeader && n.dialing[l] && justBegun {
 			return nil, nil
 		}
 	}
@@ -90,6 +93,10 @@ func (t *topology) pickLocked(o *operation, w way, begin time.Time) (*conn, erro
 		return nil, nil
 	}
 	c := t.inTurnLocked(l, w.anyone, now)
+	meetsOthers := t.dials > 0 && now.Sub(t.metAt) < stagger
+	if c != nil && c.node.standing.lags() && meetsOthers {
+		return nil, nil
+	}
 	if c != nil {
 		return c, nil
 	}

@@ -8,6 +8,8 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+
+	"github.com/raftcask/raftcask/client/internal/handover"
 )
 
 // ErrTooOld means that the changes after a cursor have left the log of every node that answers.
@@ -86,9 +88,9 @@ func WithPrefixes(prefixes ...string) WatchOption {
 // The first Changes come at once, perhaps without events. From then on, nothing is missed. Changes
 // without events also come now and then to tell a later cursor.
 //
-// A watch has a connection of its own, and moves to another node if its node fails or is cut off.
-// It outlasts any outage, also one in which it begins. It fails like a read only if the Client has
-// never reached a node, because its addresses may be wrong. An error ends it: that of ctx,
+// A watch has a connection of its own, and moves to another node if its node fails, lags or is cut
+// off. It outlasts any outage, also one in which it begins. It fails like a read only if the Client
+// has never reached a node, because its addresses may be wrong. An error ends it: that of ctx,
 // ErrClosed, ErrTooOld, ErrOtherCluster, or a *ServerError such as NOPERM.
 func (c *Client) Watch(ctx context.Context, prefix string, opts ...WatchOption) iter.Seq2[Changes, error] {
 	return c.watch(ctx, nil, []string{prefix}, opts)
@@ -101,7 +103,7 @@ func (c *Client) WatchKeys(ctx context.Context, keys []string, opts ...WatchOpti
 
 func (c *Client) watch(ctx context.Context, keys, prefixes []string, opts []WatchOption) iter.Seq2[Changes, error] {
 	return func(yield func(Changes, error) bool) {
-		w := &watch{client: c, keys: keys, prefixes: slices.Clone(prefixes), lasts: true}
+		w := &watch{client: c, keys: keys, prefixes: slices.Clone(prefixes), lasts: true, atLeader: handover.IsAwaited(ctx)}
 		defer w.leave()
 		for _, o := range opts {
 			o(w)

@@ -18,8 +18,7 @@ type disksHolder = flow.DisksHolder //nolint:unused // flow.DisksOf uses it
 
 // followDisks tells the windows of this node how long the syncs of a commit take.
 func (g *Group) followDisks(v speeds, leader string) {
-	followers, _ := v.slowestOf(v.quorum()-1, leader, usualSync)
-	usual := max(v.of[leader].syncs.Usual, followers)
+	usual := v.usualSync(leader)
 	if usual >= slowSync {
 		g.pace.slowAt.Store(new(time.Now()))
 	}
@@ -27,6 +26,12 @@ func (g *Group) followDisks(v speeds, leader string) {
 	if s := g.instance(); s != nil {
 		flow.DisksOf(s.proposer).SetSync(usual)
 	}
+}
+
+// usualSync returns how long the syncs of a commit usually take.
+func (v speeds) usualSync(leader string) time.Duration {
+	followers, _ := v.slowestOf(v.quorum()-1, leader, usualSync)
+	return max(v.of[leader].syncs.Usual, followers)
 }
 
 func (p *pace) hasSlowCommits() bool {

@@ -27,6 +27,8 @@ type reads struct {
 
 	forAge  confirm.Coalescer[struct{}]
 	freshAt atomic.Int64 // the data is no older than this, by the group's monotonic clock; 0 if that is unknown
+
+	catchUps catchUps // of forAge
 }
 
 func newReads(g *Group) *reads {

@@ -82,7 +82,9 @@ func (r *reads) refresh() error {
 	began := r.group.steady.Now()
 	ctx, cancel := context.WithTimeout(r.group.ctx, freshTimeout+r.group.Slack())
 	defer cancel()
-	if err := r.catchUp(ctx); err != nil {
+	err := r.catchUp(ctx)
+	r.noteCatchUp(r.group.steady.Now()-began, err)
+	if err != nil {
 		return err
 	}
 	for { // requests overlap, so a later one may have had its answer

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/client/internal/handover"
 )
 
 // These are the pauses between two attempts after an error, and while the lock cannot be watched.
@@ -65,7 +66,7 @@ func (w *watcher) follow(ctx context.Context, a answer) {
 		return
 	}
 	w.stop()
-	ctx, w.cancel = context.WithCancel(ctx)
+	ctx, w.cancel = context.WithCancel(handover.Await(ctx))
 	w.keys = keys
 	w.running.Go(func() { w.claim.watch(ctx, keys, a.revision, w.notices) })
 }

@@ -77,6 +77,9 @@ type Feed struct {
 	// Slack returns how much longer than usual commits take, because the cluster is slow. It may be
 	// set before Run.
 	Slack func() time.Duration
+	// Lagging reports whether this node shows writes noticeably later than the leader does, or not at
+	// all. It may be replaced before Run.
+	Lagging func() bool
 
 	log       Log
 	staleness Staleness
@@ -95,6 +98,7 @@ type Feed struct {
 func New(log Log, staleness Staleness) *Feed {
 	f := &Feed{log: log, staleness: staleness, closed: make(chan struct{}), toMatch: wait.NewSignal(), toFreshen: wait.NewSignal()}
 	f.Slack = func() time.Duration { return 0 }
+	f.Lagging = func() bool { return false }
 	f.waiters.init()
 	return f
 }

@@ -41,6 +41,10 @@ var slowChanges = []change{
 	{"one-delay-counts-twice", "cluster/internal/saferaft/disklog TestOneDelayOfALeadersDiskIsReportedOnce", `the delays are`, edits{
 		{"cluster/internal/saferaft/disklog/watch.go", `diskOp{what, w.now, n > 0}`, `diskOp{what, w.now, false}`},
 	}},
+	// The line of a lock waits for a follower.
+	{"lock-waits-at-any-node", "internal/server TestUnwellFollowerDelaysNoLock", `the slowest took`, edits{
+		{"client/internal/handover/handover.go", `ctx.Value(key{}) != nil`, `false`},
+	}},
 	// Watchers hear nothing at a leader whose disk hangs, while another one takes writes.
 	{"hung-leader-keeps-watchers", "cluster TestWatcherLeavesALeaderWhoseDiskHangs", `still waits`, edits{
 		{"cluster/pace.go", ` && g.watch.Stalled() == nil`, ``},

@@ -237,10 +237,14 @@ func (s *Reporter) replicationSection(status cluster.Status) describe.Section {
 
 func (s *Reporter) raftSection(status cluster.Status) describe.Section {
 	id, addr := s.leader()
+	lagging := "0"
+	if s.Node.Group().Feed().Lagging() {
+		lagging = "1"
+	}
 	return section("Raft",
 		"raft_cluster_id", status.ClusterID, "raft_recovered_cluster_id", status.Recovered, "raft_node_id", status.ID, "raft_zone", s.Zone, "raft_group", fmt.Sprint(s.GroupID),
 		"raft_role", string(status.Role), "raft_term", fmt.Sprint(status.Term), "raft_feature_level", strconv.Itoa(s.Node.Group().Level()),
-		"raft_applied", fmt.Sprint(status.Applied), "raft_commit", fmt.Sprint(status.Commit),
+		"raft_applied", fmt.Sprint(status.Applied), "raft_commit", fmt.Sprint(status.Commit), "raft_lagging", lagging,
 		"raft_leader_id", id, "raft_leader_addr", addr, "raft_nodes", strings.Join(s.View.RespAddrs(), ","))
 }
 

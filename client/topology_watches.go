@@ -1,0 +1,117 @@
+package client
+
+// A watch hears of a write when its node does. So it needs a node that is well: one that is
+// connected, does not say that it lags, and has not let a watch down lately. Watches spread over
+// such nodes, except that of a lock's waiter, which goes to the leader.
+//
+// These are only preferences. If no node is well, a watch uses any that answers.
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// A node that has let a watch down gets no other for firstShun, and twice as long each further
+	// time. Its own word is not enough: it may not know of its trouble, or be of an earlier release.
+	firstShun   = 30 * time.Second
+	longestShun = 8 * time.Minute
+	// lagCheckEvery is how often the nodes are asked whether they lag, while a watch has events.
+	lagCheckEvery = 2 * time.Second
+	// A watch leaves a node that has said for lastingLag that it lags. In an election, all followers
+	// say so for a moment.
+	lastingLag = time.Second
+)
+
+// standing says whether a node suits watches. topology.mu guards it.
+type standing struct {
+	// The node has said that it lags in all its answers from lagsSince to lagsAt. Both are zero if
+	// its last answer did not say so.
+	lagsSince, lagsAt time.Time
+	shun              time.Duration // It is the length of the last shun.
+	shunnedUntil      time.Time
+}
+
+func (s *standing) noteLag(lags bool, now time.Time) {
+	switch {
+	case !lags:
+		s.lagsSince, s.lagsAt = time.Time{}, time.Time{}
+	case s.lagsSince.IsZero():
+		s.lagsSince, s.lagsAt = now, now
+	default:
+		s.lagsAt = now
+	}
+}
+
+func (s *standing) lags() bool { return !s.lagsSince.IsZero() }
+
+// beginShun keeps watches away. Several watches that fail together count once.
+func (s *standing) beginShun(now time.Time) {
+	if now.Before(s.shunnedUntil) {
+		return
+	}
+	if now.Sub(s.shunnedUntil) > longestShun {
+		s.shun = 0
+	}
+	s.shun = min(max(2*s.shun, firstShun), longestShun)
+	s.shunnedUntil = now.Add(s.shun)
+}
+
+// isWell reports whether a node suits a watch. The caller must hold topology.mu.
+func (n *node) isWell(now time.Time) bool {
+	return n.ready(readLane) != nil && !n.standing.lags() && !now.Before(n.standing.shunnedUntil)
+}
+
+// shun records that a node has let a watch down.
+func (t *topology) shun(n *node) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	n.standing.beginShun(time.Now())
+}
+
+// endShunsLocked is called after an election, in which any node may have let a watch down.
+func (t *topology) endShunsLocked() {
+	for _, n := range t.nodes {
+		n.standing.shunnedUntil = time.Time{}
+	}
+}
+
+// wellNodeLocked returns the next node in turn that is well and has not failed, or nil. It prefers
+// the client's zone.
+func (t *topology) wellNodeLocked(failed map[string]error, now time.Time) (found *node) {
+	for range t.order {
+		n := t.turnLocked()
+		if !n.isWell(now) || failed[n.addr] != nil {
+			continue
+		}
+		if t.core.opts.Zone == "" || n.zone == t.core.opts.Zone {
+			return n
+		}
+		if found == nil {
+			found = n
+		}
+	}
+	return found
+}
+
+// hasBetterNode reports whether a watch should leave its node before its next poll. A watch without
+// events loses nothing at a node that lags, so it causes no requests.
+func (t *topology) hasBetterNode(n *node, atLeader, hadEvents bool) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := time.Now()
+	if (hadEvents || n.standing.lags()) && now.Sub(t.discovered) > lagCheckEvery {
+		t.discoverLocked(now)
+	}
+	if leader := t.nodes[t.leader]; atLeader && leader != nil && leader.isWell(now) {
+		return leader != n
+	}
+	if n.standing.lagsAt.Sub(n.standing.lagsSince) < lastingLag {
+		return false
+	}
+	anyIsWell := slices.ContainsFunc(t.order, func(addr string) bool { return t.nodes[addr].isWell(now) })
+	if anyIsWell {
+		n.standing.beginShun(now)
+	}
+	return anyIsWell
+}
