@@ -169,6 +169,9 @@ func (w *watch) pickNode(o *operation) (*node, error) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if n := t.leaderForLocksLocked(); w.atLeader && n != nil && w.failed[n.addr] == nil {
+		return n, nil
+	}
 	now, hasFailed := time.Now(), w.failed[c.node.addr] != nil
 	if !hasFailed && c.node.isWell(now) {
 		return c.node, nil

@@ -16,7 +16,8 @@ const (
 	// time. Its own word is not enough: it may not know of its trouble, or be of an earlier release.
 	firstShun   = 30 * time.Second
 	longestShun = 8 * time.Minute
-	// lagCheckEvery is how often the nodes are asked whether they lag, while a watch has events.
+	// lagCheckEvery is how often a watch with events asks its node whether it lags. A quiet one asks
+	// only once in each discoverEvery.
 	lagCheckEvery = 2 * time.Second
 	// A watch leaves a node that has said for lastingLag that it lags. In an election, all followers
 	// say so for a moment.
@@ -25,21 +26,18 @@ const (
 
 // standing says whether a node suits watches. topology.mu guards it.
 type standing struct {
-	// The node has said that it lags in all its answers from lagsSince to lagsAt. Both are zero if
-	// its last answer did not say so.
-	lagsSince, lagsAt time.Time
-	shun              time.Duration // It is the length of the last shun.
-	shunnedUntil      time.Time
+	answeredAt   time.Time     // The node last said then whether it lags.
+	lagsSince    time.Time     // It has said so in all answers since then. Otherwise the time is zero.
+	shun         time.Duration // It is the length of the last shun.
+	shunnedUntil time.Time
 }
 
 func (s *standing) noteLag(lags bool, now time.Time) {
-	switch {
-	case !lags:
-		s.lagsSince, s.lagsAt = time.Time{}, time.Time{}
-	case s.lagsSince.IsZero():
-		s.lagsSince, s.lagsAt = now, now
-	default:
-		s.lagsAt = now
+	s.answeredAt = now
+	if !lags {
+		s.lagsSince = time.Time{}
+	} else if s.lagsSince.IsZero() {
+		s.lagsSince = now
 	}
 }
 
@@ -94,19 +92,42 @@ func (t *topology) wellNodeLocked(failed map[string]error, now time.Time) (found
 	return found
 }
 
-// hasBetterNode reports whether a watch should leave its node before its next poll. A watch without
-// events loses nothing at a node that lags, so it causes no requests.
+// leaderForLocksLocked returns the leader, or nil if it is not known to answer. A shun does not
+// count, because every other node can delay the line for longer than another try does.
+func (t *topology) leaderForLocksLocked() *node {
+	if n := t.nodes[t.leader]; n != nil && n.ready(readLane) != nil && !n.standing.lags() {
+		return n
+	}
+	return nil
+}
+
+// checkLagLocked asks a watch's node whether it lags, if that is due. If the node did, all are asked,
+// because the watch may need another one.
+func (t *topology) checkLagLocked(n *node, hadEvents bool, now time.Time) {
+	every := discoverEvery
+	if hadEvents || n.standing.lags() {
+		every = lagCheckEvery
+	}
+	if n.asked || now.Sub(n.standing.answeredAt) < every || now.Sub(t.discovered) < every {
+		return
+	}
+	if c := n.ready(readLane); c != nil && !n.standing.lags() {
+		n.asked = t.core.start(func() { t.ask(n, c) })
+	} else {
+		t.discoverLocked(now)
+	}
+}
+
+// hasBetterNode reports whether a watch should leave its node before its next poll.
 func (t *topology) hasBetterNode(n *node, atLeader, hadEvents bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := time.Now()
-	if (hadEvents || n.standing.lags()) && now.Sub(t.discovered) > lagCheckEvery {
-		t.discoverLocked(now)
-	}
-	if leader := t.nodes[t.leader]; atLeader && leader != nil && leader.isWell(now) {
+	t.checkLagLocked(n, hadEvents, now)
+	if leader := t.leaderForLocksLocked(); atLeader && leader != nil {
 		return leader != n
 	}
-	if n.standing.lagsAt.Sub(n.standing.lagsSince) < lastingLag {
+	if !n.standing.lags() || n.standing.answeredAt.Sub(n.standing.lagsSince) < lastingLag {
 		return false
 	}
 	anyIsWell := slices.ContainsFunc(t.order, func(addr string) bool { return t.nodes[addr].isWell(now) })

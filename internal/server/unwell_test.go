@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"net/netip"
 	"slices"
@@ -232,29 +233,31 @@ func TestHolderReleasesAtTheNewLeader(t *testing.T) {
 	})
 }
 
+// watch notes the events of keepSending, until it has had so many or the test ends.
+func (u *unwell) watch(db *client.Client, events int, ages *delays) {
+	for changes := range db.WatchKeys(u.ctx, []string{"k"}) {
+		for _, e := range changes.Events {
+			ages.noteSent(e.Value)
+		}
+		events -= len(changes.Events)
+		if events <= 0 {
+			return
+		}
+	}
+}
+
 func TestWatchesLeaveAnUnwellFollowerAndStayAway(t *testing.T) {
 	withUnwellFollower(t, func(u *unwell) {
 		var ages delays
-		// watch ends after so many events, or with the test.
-		watch := func(db *client.Client, events int) {
-			for changes := range db.WatchKeys(u.ctx, []string{"k"}) {
-				for _, e := range changes.Events {
-					ages.noteSent(e.Value)
-				}
-				if events -= len(changes.Events); events <= 0 {
-					return
-				}
-			}
-		}
 		u.keepSending("SET k")
 		u.run(func(db *client.Client) {
 			var lasting sync.WaitGroup
 			for range 3 {
-				lasting.Go(func() { watch(db, 1<<30) })
+				lasting.Go(func() { u.watch(db, math.MaxInt, &ages) })
 				time.Sleep(100 * time.Millisecond)
 			}
 			for u.ctx.Err() == nil {
-				watch(db, 2)
+				u.watch(db, 2, &ages)
 			}
 			lasting.Wait()
 		})
@@ -262,6 +265,63 @@ func TestWatchesLeaveAnUnwellFollowerAndStayAway(t *testing.T) {
 		u.fallIll()
 		time.Sleep(leaveTime)
 		u.wantPrompt(&ages, 20*time.Second, 4*70)
+	})
+}
+
+func TestQuietWatchLeavesAnUnwellFollower(t *testing.T) {
+	withUnwellFollower(t, func(u *unwell) {
+		var ages delays
+		u.keepSending("SET other")
+		u.run(func(db *client.Client) {
+			var watches sync.WaitGroup
+			for range 4 {
+				watches.Go(func() { u.watch(db, math.MaxInt, &ages) })
+				time.Sleep(100 * time.Millisecond)
+			}
+			watches.Wait()
+		})
+		u.await("a watch waits at the follower", func() bool { return u.follower.node().Group().Feed().InUse() })
+		time.Sleep(time.Second)
+		u.fallIll()
+		time.Sleep(2 * leaveTime)
+		u.keepSending("SET k")
+		u.wantPrompt(&ages, time.Second, 3)
+	})
+}
+
+func TestWaiterReturnsToALeaderThatRefusedAConnection(t *testing.T) {
+	withUnwellFollower(t, func(u *unwell) {
+		held, opts := u.take(), u.options()
+		opts.Addrs = opts.Addrs[:1]
+		leader := netip.AddrPortFrom(u.leader().ip, 7379).String()
+		var refuses atomic.Bool
+		opts.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if addr == leader && refuses.Load() {
+				return nil, errors.New("too many clients")
+			}
+			return u.client.DialContext(ctx, network, addr)
+		}
+		db, err := client.New(opts)
+		u.must(err)
+		defer db.Close()
+		for range 3 { // the client gets its shared connections
+			u.must(db.Set(u.ctx, "other", nil))
+			time.Sleep(time.Second)
+		}
+		refuses.Store(true)
+		waiter := &contender{db: db, result: make(chan *lock.Lock, 1)}
+		go func() { waiter.result <- u.acquire(u.ctx, waiter, lockTTL) }()
+		time.Sleep(time.Second)
+		refuses.Store(false)
+		time.Sleep(5 * time.Second)
+		for _, u.follower = range u.roles()[1:] {
+			if u.follower.node().Group().Feed().InUse() {
+				break
+			}
+		}
+		u.fallIll()
+		u.must(held.Release())
+		u.serve(promptly, waiter)
 	})
 }
 
@@ -344,11 +404,7 @@ func TestLoneReachableFollowerServesWaitsAlthoughItLags(t *testing.T) {
 		u.must(err)
 		u.run(func(*client.Client) {
 			defer db.Close()
-			for changes := range db.WatchKeys(u.ctx, []string{"k"}) {
-				for _, e := range changes.Events {
-					events.noteSent(e.Value)
-				}
-			}
+			u.watch(db, math.MaxInt, &events)
 		})
 		time.Sleep(20 * time.Second)
 		for _, d := range []*delays{&events, &messages} {
@@ -374,10 +430,7 @@ func TestWatchesStaySpreadOverNodesThatAreEquallyWell(t *testing.T) {
 		u.run(func(db *client.Client) {
 			var watches sync.WaitGroup
 			for range 9 {
-				watches.Go(func() {
-					for range db.WatchKeys(u.ctx, []string{"k"}) { //nolint:revive // only its node matters
-					}
-				})
+				watches.Go(func() { u.watch(db, math.MaxInt, new(delays)) })
 				time.Sleep(100 * time.Millisecond)
 			}
 			watches.Wait()
