@@ -224,8 +224,10 @@ func TestAppendOnlyFilesAreImportedWithTheirLastWrites(t *testing.T) {
 	_ = source.process.Kill()
 	saved, folder := filepath.Join(dir, "dump.rdb"), filepath.Join(dir, "appendonlydir")
 	base := filepath.Join(folder, "shop.aof.2.base.rdb")
-	if err := os.Chtimes(saved, time.Time{}, time.Now().Add(-time.Minute)); err != nil { // the file system's clock is coarse
-		t.Fatal(err)
+	for _, name := range []string{filepath.Join(folder, "shop.aof.2.incr.aof"), saved} { // as a later copy does
+		if err := os.Chtimes(name, time.Time{}, time.Now().Add(time.Minute)); err != nil {
+			t.Fatal(err)
+		}
 	}
 
 	for _, file := range []string{base, saved} {

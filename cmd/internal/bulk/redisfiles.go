@@ -19,6 +19,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -28,12 +29,11 @@ import (
 )
 
 const (
-	defaultAppendFolder = "appendonlydir"
-	manifestSuffix      = ".manifest"
+	manifestSuffix = ".manifest"
 	// headBytes is enough to tell what a file of Redis is.
 	headBytes = 4 << 10
 
-	useCluster = `"raftcask import redis://HOST:PORT" with any node of the running cluster copies all shards`
+	useCluster = `start the cluster, and run "raftcask import redis://HOST:PORT" with any of its nodes, which copies all shards`
 )
 
 var (
@@ -55,104 +55,119 @@ func isAppendOnly(head []byte) bool {
 
 func isOfRedis(head []byte) bool { return rdb.IsFile(head) || isAppendOnly(head) }
 
-// doubtsAbout returns why an RDB file may lack writes. stated is what the file says itself.
-func doubtsAbout(source string, stated rdb.Doubts) (doubts []error) {
+// doubtAbout returns why an RDB file may lack writes, or nil. stated is what the file says itself.
+func doubtAbout(source string, stated rdb.Rest) error {
+	path := pathOf(source)
+	if stated.IsShard || isOfShard(path) {
+		return errors.New("the file is from one shard of a Redis Cluster, and lacks the keys of the others: " + useCluster)
+	}
 	if stated.IsBase {
-		doubts = append(doubts, fmt.Errorf("the file is the base of an append-only file, and lacks the writes after it: %s", useAppendOnly(source)))
-	} else if later := laterAppendOnly(source); later != "" {
-		doubts = append(doubts, fmt.Errorf("the file may lack writes, because %s was changed after it: %s", printable(later), useAppendOnly(later)))
+		return errors.New("the file is the base of an append-only file, and lacks the writes after it: " + useAppendOnly(source))
 	}
-	if stated.IsShard || (source != "-" && isShardDirectory(filepath.Dir(source))) {
-		doubts = append(doubts, errors.New("the file is from one shard of a Redis Cluster, and lacks the keys of the others: "+useCluster))
+	if later := laterAppendOnly(path, stated.Saved); later != "" {
+		return fmt.Errorf("the file may lack writes, because %s was changed or copied after it was saved: %s", printable(later), useAppendOnly(later))
 	}
-	return doubts
+	return nil
 }
 
-// laterAppendOnly returns an append-only file beside an RDB file that was changed after it, or "".
-// The folder may hold anything, so only the usual names count.
-func laterAppendOnly(source string) string {
-	saved, err := os.Stat(source)
-	if source == "-" || err != nil || !saved.Mode().IsRegular() {
+// pathOf returns where a source is, without links. It returns "" unless that is a regular file.
+func pathOf(source string) string {
+	path, err := realPath(source)
+	if source == "-" || err != nil {
 		return ""
 	}
-	dir := filepath.Dir(source)
-	for _, folder := range []string{dir, filepath.Join(dir, defaultAppendFolder)} {
-		for _, path := range pathsIn(folder) {
-			if !strings.HasSuffix(path, ".aof") && !partName.MatchString(filepath.Base(path)) {
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+		return ""
+	}
+	return path
+}
+
+// laterAppendOnly returns an append-only file beside an RDB file that may have later writes, or "".
+// The folder may hold anything, so only files with Redis's names count.
+//
+// A copy can give all files new times, in any order. So the time in the RDB file counts too.
+func laterAppendOnly(path string, saved time.Time) string {
+	info, err := os.Stat(path)
+	if err != nil {
+		return ""
+	}
+	since := info.ModTime()
+	if latest := saved.Add(time.Second); !saved.IsZero() && latest.Before(since) {
+		since = latest
+	}
+	dir := filepath.Dir(path)
+	return newestAppendOnly(dir, since, func(path string) bool {
+		isBeside := filepath.Dir(path) == dir && filepath.Ext(path) == ".aof"
+		return isBeside || partName.MatchString(filepath.Base(path))
+	})
+}
+
+// newestAppendOnly returns the append-only file that was changed last, in a directory or in one of
+// its folders. It returns "" if none that counts was changed since a time.
+func newestAppendOnly(dir string, since time.Time, counts func(path string) bool) (newest string) {
+	for _, path := range pathsIn(dir) {
+		for _, path := range append(pathsIn(path), path) {
+			if !counts(path) {
 				continue
 			}
 			info, err := os.Stat(path)
-			if err == nil && info.ModTime().After(saved.ModTime()) && isAppendOnly(headOf(path)) {
-				return path
-			}
-		}
-	}
-	return ""
-}
-
-// isShardDirectory reports whether a directory has the file in which a shard lists its cluster.
-func isShardDirectory(dir string) bool {
-	for _, path := range pathsIn(dir) {
-		if strings.HasSuffix(path, ".conf") && nodesHead.Match(headOf(path)) {
-			return true
-		}
-	}
-	return false
-}
-
-// redisDirectory says how to import a directory in which the file at path has data of Redis. head is
-// the unpacked beginning of that file. An RDB file is recommended only if nothing casts doubt on it.
-func redisDirectory(path string, head []byte) string {
-	const what = "this is a data directory of Redis"
-	dir := filepath.Dir(path)
-	if rdb.DoubtsOf(head).IsShard || isShardDirectory(dir) {
-		return what + ", with only one shard of a Redis Cluster: " + useCluster
-	}
-	newest := newestFile(dir, isAppendOnly)
-	if newest == "" {
-		return what + ": import each RDB file by itself, such as " + printable(filepath.Base(path))
-	}
-	advice := what + ", with append-only files: " + useAppendOnly(newest)
-	if saved := newestFile(dir, isOfRedis); saved != "" && !isAppendOnly(headOf(saved)) {
-		advice += `; but if Redis last ran with "appendonly no", they are older than ` + printable(saved)
-	}
-	return advice
-}
-
-// newestFile returns the file of a kind that was changed last, in a directory or in one of its
-// folders. It returns "" if there is none.
-func newestFile(dir string, isOfKind func(head []byte) bool) (newest string) {
-	var changed time.Time
-	for _, path := range pathsIn(dir) {
-		for _, path := range append(pathsIn(path), path) {
-			info, err := os.Stat(path)
-			if err == nil && info.ModTime().After(changed) && isOfKind(headOf(path)) {
-				newest, changed = path, info.ModTime()
+			if err == nil && info.ModTime().After(since) && isAppendOnly(headOf(path)) {
+				newest, since = path, info.ModTime()
 			}
 		}
 	}
 	return newest
 }
 
-// useAppendOnly says how to import the append-only file that path belongs to. Only Redis reads all
-// its parts. Without the right settings it would start with older data, or with none.
-func useAppendOnly(path string) string {
-	const rest = ` --appendonly yes --save '' --port 6390", and run "raftcask import redis://127.0.0.1:6390"`
-	if settings := loadingSettings(path); settings != "" {
-		return `keep a copy of the files, start "redis-server ` + settings + rest
+// isOfShard reports whether a file is in a data directory that has a shard's list of its cluster.
+func isOfShard(path string) bool {
+	if path == "" {
+		return false
 	}
-	return `put copies of all its files, unpacked and with the manifest, into DIR/appendonlydir (before Redis 7: the one file into DIR), ` +
-		`start "redis-server --dir DIR --appendfilename appendonly.aof` + rest
+	dir, name := filepath.Dir(path), filepath.Base(path)
+	if partName.MatchString(name) || filepath.Ext(name) == manifestSuffix {
+		dir = filepath.Dir(dir)
+	}
+	return slices.ContainsFunc(pathsIn(dir), func(path string) bool {
+		return filepath.Ext(path) == ".conf" && nodesHead.Match(headOf(path))
+	})
+}
+
+// redisDirectory says how to import a directory in which the file at path has data of Redis. head is
+// the unpacked beginning of that file. An RDB file is recommended only if nothing casts doubt on it.
+func redisDirectory(path string, head []byte) string {
+	const what = "this is a data directory of Redis"
+	if rdb.DoubtsOf(head).IsShard || isOfShard(path) {
+		return what + ", with only one shard of a Redis Cluster: " + useCluster
+	}
+	if found := newestAppendOnly(filepath.Dir(path), time.Time{}, func(string) bool { return true }); found != "" {
+		return what + ", with append-only files: " + useAppendOnly(found)
+	}
+	return what + ": import each RDB file by itself, such as " + printable(filepath.Base(path))
+}
+
+// useAppendOnly says how to import the append-only file that a source belongs to. Only Redis reads
+// all its parts. Without the right settings it would start with older data, or with none.
+func useAppendOnly(source string) string {
+	path := pathOf(source)
+	if isOfShard(path) {
+		return "it is from one shard of a Redis Cluster, so " + useCluster
+	}
+	settings := loadingSettings(path)
+	if settings == "" {
+		return "give import the whole folder that Redis has written, unpacked and with the manifest, to learn the next step"
+	}
+	return `keep a copy of the files, start "redis-server ` + settings + ` --appendonly yes --save '' --port 6390", ` +
+		`and run "raftcask import redis://127.0.0.1:6390"; but if Redis last ran with "appendonly no", these files are old`
 }
 
 // loadingSettings returns the settings with which Redis loads the append-only file that path belongs
 // to. It returns "" if the file is packed, or is a part without its manifest.
 func loadingSettings(path string) string {
-	absolute, err := filepath.Abs(path)
-	if path == "-" || err != nil || strings.ContainsFunc(absolute, unicode.IsControl) {
+	if path == "" || strings.ContainsFunc(path, unicode.IsControl) {
 		return ""
 	}
-	dir, name := filepath.Dir(absolute), strings.TrimSuffix(filepath.Base(absolute), manifestSuffix)
+	dir, name := filepath.Dir(path), strings.TrimSuffix(filepath.Base(path), manifestSuffix)
 	part := partName.FindStringSubmatch(name)
 	if part != nil {
 		name = part[1]
@@ -160,7 +175,7 @@ func loadingSettings(path string) string {
 	if manifestHead.Match(headOf(filepath.Join(dir, name+manifestSuffix))) {
 		return fmt.Sprintf("--dir %s --appenddirname %s --appendfilename %s", shellWord(filepath.Dir(dir)), shellWord(filepath.Base(dir)), shellWord(name))
 	}
-	if part == nil && isWholeAppendOnly(absolute) && !isPacked(absolute) {
+	if part == nil && isWholeAppendOnly(path) && !isPacked(path) {
 		return fmt.Sprintf("--dir %s --appendfilename %s", shellWord(dir), shellWord(name))
 	}
 	return ""

@@ -1,6 +1,7 @@
 package bulk
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -47,7 +48,7 @@ func TestNoFileThatMayLackWritesIsRecommended(t *testing.T) {
 		{[]string{"dump.rdb", savedFile, "log/a.aof.1.base.rdb", baseFile, "log/a.aof.manifest", manifestFile, "log/a.aof.1.incr.aof", commandsFile},
 			"--dir DIR --appenddirname log --appendfilename a.aof --appendonly yes"},
 		{[]string{"a.rdb", savedFile, "it's.aof", preambleFile}, `--dir DIR --appendfilename 'it'\''s.aof' --appendonly yes`},
-		{[]string{"old.aof", commandsFile, "new.rdb", savedFile}, `"appendonly no", they are older than DIR/new.rdb`},
+		{[]string{"old.aof", commandsFile, "new.rdb", savedFile}, `"appendonly no", these files are old`},
 		{[]string{"a.aof.1.base.rdb", baseFile, "a.aof.1.incr.aof", commandsFile}, "with the manifest"},
 		{[]string{"renamed.rdb", baseFile}, "with the manifest"},
 		{[]string{"a.rdb", savedFile, "b.rdb", baseFile}, "with the manifest"},
@@ -55,6 +56,7 @@ func TestNoFileThatMayLackWritesIsRecommended(t *testing.T) {
 		{[]string{"appendonly.aof.gz", string(packed(commandsFile, ".gz"))}, "unpacked"},
 		{[]string{"dump.rdb", shardFile}, "copies all shards"},
 		{[]string{"dump.rdb", savedFile, "nodes-7000.conf", nodesFile}, "copies all shards"},
+		{[]string{"dump.rdb", savedFile, "a.aof.1.incr.aof.gz", string(packed(commandsFile, ".gz"))}, "unpacked"},
 	} {
 		dir, err := realPath(writeInOrder(t, c.files...))
 		if err != nil {
@@ -72,22 +74,39 @@ func TestNoFileThatMayLackWritesIsRecommended(t *testing.T) {
 }
 
 func TestFilesBesideAnRDBFileCastDoubtOnIt(t *testing.T) {
+	longBefore := time.Unix(5e8, 0)
 	for _, c := range []struct {
 		files []string
+		saved time.Time
 		want  string
 	}{
-		{[]string{"dump.rdb", savedFile, "appendonly.aof", commandsFile}, "appendonly.aof was changed after it"},
-		{[]string{"dump.rdb", savedFile, "appendonlydir/a.aof.2.base.rdb", baseFile}, "a.aof.2.base.rdb was changed after it"},
-		{[]string{"dump.rdb", savedFile, "nodes.conf", nodesFile}, "one shard"},
-		{[]string{"appendonly.aof", commandsFile, "dump.rdb", savedFile}, ""},
-		{[]string{"dump.rdb", savedFile, "appendonlydir/a.aof.1.incr.aof", "", "other/appendonly.aof", commandsFile, "redis.conf", "port 1"}, ""},
+		{[]string{"dump.rdb", savedFile, "appendonly.aof", commandsFile}, time.Time{}, "appendonly.aof was changed"},
+		{[]string{"dump.rdb", savedFile, "log/a.aof.2.base.rdb", baseFile}, time.Time{}, "a.aof.2.base.rdb was changed"},
+		{[]string{"appendonly.aof", commandsFile, "dump.rdb", savedFile}, longBefore, "appendonly.aof was changed or copied"},
+		{[]string{"dump.rdb", savedFile, "nodes.conf", nodesFile}, time.Time{}, "one shard"},
+		{[]string{"appendonly.aof", commandsFile, "dump.rdb", savedFile}, time.Unix(1e9, 0), ""},
+		{[]string{"dump.rdb", savedFile, "log/a.aof.1.incr.aof", "", "other/appendonly.aof", commandsFile, "redis.conf", "port 1"}, longBefore, ""},
 	} {
-		doubts := doubtsAbout(filepath.Join(writeInOrder(t, c.files...), "dump.rdb"), rdb.Doubts{})
-		if c.want == "" && doubts == nil {
-			continue
+		file, link := filepath.Join(writeInOrder(t, c.files...), "dump.rdb"), filepath.Join(t.TempDir(), "link")
+		if err := os.Symlink(file, link); err != nil {
+			t.Fatal(err)
 		}
-		if c.want == "" || len(doubts) != 1 || !strings.Contains(doubts[0].Error(), c.want) {
-			t.Errorf("%q: %v, want %q", c.files, doubts, c.want)
+		for _, source := range []string{file, link} {
+			doubt := doubtAbout(source, rdb.Rest{Saved: c.saved})
+			if (doubt == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(doubt), c.want) {
+				t.Errorf("%q, as %s: %v, want %q", c.files, filepath.Base(source), doubt, c.want)
+			}
+		}
+	}
+}
+
+func TestAppendOnlyFilesOfAShardAreNotLoadedAlone(t *testing.T) {
+	dir := writeInOrder(t, "nodes.conf", nodesFile, "log/a.aof.1.base.rdb", baseFile, "log/a.aof.manifest", manifestFile, "log/a.aof.1.incr.aof", commandsFile)
+	for _, source := range []string{".", "log", "log/a.aof.manifest", "log/a.aof.1.incr.aof"} {
+		c := newCluster(t)
+		code, _, stderr := c.output(t.Context(), "import", filepath.Join(dir, source))
+		if code != cli.ExitFailed || !strings.Contains(stderr, "copies all shards") || strings.Contains(stderr, "redis-server") {
+			t.Errorf("%s: exit code %d, %s", source, code, stderr)
 		}
 	}
 }

@@ -50,9 +50,7 @@ func (o *options) openSource(cmd *cobra.Command, source string) (_ *sourceFile, 
 	}
 	if s.rdb != nil {
 		cli.Say(cmd.ErrOrStderr(), "%s is read as an RDB file", sourceName(source))
-		for _, doubt := range doubtsAbout(source, s.rdb.Doubts) {
-			s.rdb.AddDoubt(doubt)
-		}
+		s.rdb.Doubt = doubtAbout(source, s.rdb.Rest)
 	}
 	return s, nil
 }

@@ -82,7 +82,7 @@ func checkLog(name string, applied uint64) error {
 			err = fmt.Errorf("the log %s has %s that it may lack", dir, cli.Counted(writes, "later write"))
 		}
 		if err != nil {
-			return fmt.Errorf(`%w: start etcd, and run "raftcask import etcd://HOST:PORT"; to import the file as it is, copy it to another folder`, err)
+			return fmt.Errorf(`%w: start etcd, and run "raftcask import etcd://HOST:PORT"`, err)
 		}
 	}
 	return nil

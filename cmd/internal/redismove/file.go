@@ -27,8 +27,10 @@ import (
 type File struct {
 	*rdb.File
 	rdb.Rest
-	keys   map[int]int64 // by database
-	doubts []error
+	// Doubt says why the file may lack writes, or is nil. With a doubt, the keys are still copied or
+	// compared, but the command fails.
+	Doubt error
+	keys  map[int]int64 // by database
 }
 
 // CheckFile reads all of a file.
@@ -46,10 +48,6 @@ func CheckFile(ctx context.Context, from io.ReaderAt, size int64) (*File, error)
 	return f, err
 }
 
-// AddDoubt records why the file may lack writes. Its keys are still copied or compared, but the
-// command fails.
-func (f *File) AddDoubt(doubt error) { f.doubts = append(f.doubts, doubt) }
-
 func (f *File) total() (keys int64) {
 	for _, n := range f.keys {
 		keys += n
@@ -57,7 +55,7 @@ func (f *File) total() (keys int64) {
 	return keys
 }
 
-// begin is part of Source. It prints the warnings and the doubts about the file.
+// begin is part of Source. It prints the warnings and the doubt about the file.
 func (f *File) begin(cmd *cobra.Command, target Target, sum Summary) (*job, error) {
 	target.intoZero = target.Database == 0 && cmd.Flags().Changed("db")
 	if target.isOneDatabase() && len(f.keys) > 1 {
@@ -77,7 +75,9 @@ func (f *File) begin(cmd *cobra.Command, target Target, sum Summary) (*job, erro
 	for _, warning := range f.Warnings {
 		j.shown.Say("warning: %s", warning)
 	}
-	j.reportDoubts(f.doubts)
+	if f.Doubt != nil {
+		j.reportDoubts(f.Doubt)
+	}
 	return j, nil
 }
 

@@ -173,12 +173,12 @@ func (s Server) begin(cmd *cobra.Command, target Target, sum Summary) (*job, err
 	if len(source.nodes) > 1 {
 		j.shown.Say("%s belongs to a Redis Cluster: reading all of its %d shards", source.options.Addr, len(source.nodes))
 	}
-	j.reportDoubts(source.doubts)
+	j.reportDoubts(source.doubts...)
 	return j, nil
 }
 
 // reportDoubts counts each reason why the source may lack writes as a problem.
-func (j *job) reportDoubts(doubts []error) {
+func (j *job) reportDoubts(doubts ...error) {
 	for _, doubt := range doubts {
 		j.inDoubt = true
 		j.problems.Add(1)

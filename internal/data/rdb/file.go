@@ -17,6 +17,8 @@ import (
 	"math"
 	"regexp"
 	"slices"
+	"strconv"
+	"time"
 )
 
 // The codes of the records that are no keys, with what follows each. libraryForm is one too.
@@ -69,6 +71,8 @@ func (f *File) at(offset int64) *decoder {
 type Rest struct {
 	Libraries [][]byte // the code of each library of functions
 	Warnings  []string // what Scan has passed over, and what it could not check
+	// Saved is when the server began to write the file, to the second. It is zero if that is unknown.
+	Saved time.Time
 	Doubts
 }
 
@@ -250,6 +254,10 @@ func (s *scanner) property(name, value string) {
 	switch {
 	case name == "slot-info":
 		s.rest.IsShard = true
+	case name == "ctime":
+		if seconds, err := strconv.ParseInt(value, 10, 64); err == nil {
+			s.rest.Saved = time.Unix(seconds, 0)
+		}
 	case name == "lua":
 		s.warn("the cached scripts are left out: clients send them again")
 	case value == "1" && slices.Contains([]string{"aof-base", "aof-preamble"}, name):
