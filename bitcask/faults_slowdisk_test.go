@@ -46,6 +46,33 @@ func TestThrottledDiskPutsOffTheNextSegment(t *testing.T) {
 	})
 }
 
+// A write that waited for the rotations of the leader and of all followers could outlast a lock.
+func TestReplicasOnSlowDisksBeginSegmentsAtDifferentEntries(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		const replicas = 20
+		rotations := map[uint64]int{}
+		for range replicas {
+			o := replicatedOptions(simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
+				if op.Kind == simdisk.OpSync {
+					time.Sleep(time.Second)
+				}
+				return nil
+			}))
+			o.SegmentBytes = 32 << 10
+			s, index := mustOpen(t, o), uint64(0)
+			for s.Stats().Segments == 1 {
+				index++
+				commit(t, s, dataEntry(index, 1, 1, "key", strings.Repeat("v", 100)))
+			}
+			rotations[index]++
+			must(t, s.Close())
+		}
+		if len(rotations) < replicas/4 {
+			t.Errorf("%d replicas have begun a segment at these entries: %v", replicas, rotations)
+		}
+	})
+}
+
 // docs/reference/limits.md states this number.
 func TestNextSegmentHoldsUpAWriteForFiveSyncs(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
