@@ -99,7 +99,8 @@ func checkLeaks(t testing.TB) {
 		for {
 			var left []string
 			for id, stack := range goroutines() {
-				if _, ok := before[id]; !ok {
+				ours := strings.Contains(stack, "transport.(*") || strings.Contains(stack, "raft.(*")
+				if _, old := before[id]; ours && !old && !strings.Contains(stack, "testing.tRunner") {
 					left = append(left, stack)
 				}
 			}
@@ -115,17 +116,15 @@ func checkLeaks(t testing.TB) {
 	})
 }
 
-// goroutines returns the stacks of the goroutines that this package or raft started, by id.
+// goroutines returns the stacks of all goroutines, by id. It must leave out none: a goroutine that
+// has not run yet shows nothing of what it will call.
 func goroutines() map[string]string {
 	buf := make([]byte, 4<<20)
 	buf = buf[:runtime.Stack(buf, true)]
 	found := make(map[string]string)
 	for _, stack := range bytes.Split(buf, []byte("\n\n")) {
-		s := string(stack)
-		if strings.Contains(s, "transport.(*") || strings.Contains(s, "raft.(*") {
-			if id, _, ok := strings.Cut(s, " ["); ok && !strings.Contains(s, "testing.tRunner") {
-				found[id] = s
-			}
+		if id, _, ok := strings.Cut(string(stack), " ["); ok {
+			found[id] = string(stack)
 		}
 	}
 	return found
