@@ -38,9 +38,12 @@ func (s *Store) Receive(r io.Reader, accept func(info []byte) error) (*Staging, 
 	if err := s.fs.MkdirAll(st.dir); err != nil {
 		return nil, fmt.Errorf("bitcask: make %s: %w", st.dir, err)
 	}
-	err = st.read(r, accept)
+	header, err := readStreamHeader(r)
 	if err == nil {
-		err = st.verify()
+		err = st.read(header, r, accept)
+	}
+	if err == nil {
+		err = st.verify(header.HintBytes)
 	}
 	if err != nil {
 		st.Abort()
@@ -49,11 +52,7 @@ func (s *Store) Receive(r io.Reader, accept func(info []byte) error) (*Staging, 
 	return st, nil
 }
 
-func (st *Staging) read(r io.Reader, accept func(info []byte) error) error {
-	header, err := readStreamHeader(r)
-	if err != nil {
-		return err
-	}
+func (st *Staging) read(header *streamHeader, r io.Reader, accept func(info []byte) error) (err error) {
 	st.checkpoint = header.Checkpoint
 	if err := accept(st.checkpoint.Info); err != nil {
 		return err
@@ -67,8 +66,8 @@ func (st *Staging) read(r io.Reader, accept func(info []byte) error) error {
 			return err
 		}
 		if n := header.HintBytes[i]; n > 0 {
-			if _, err := io.CopyN(io.Discard, r, n+4); err != nil {
-				return fmt.Errorf("read a hint: %w", err)
+			if err := st.readFile(r, disk.HintName(st.dir, m.ID), n); err != nil {
+				return fmt.Errorf("the hint of a segment: %w", err)
 			}
 		}
 	}
@@ -114,32 +113,24 @@ func (st *Staging) readFile(r io.Reader, name string, size int64) (err error) {
 	return file.Sync()
 }
 
-// verify checks every frame that arrived, and makes the hints from these frames. Hints in the
-// stream are ignored: otherwise, a wrong hint could spread to every replica.
-func (st *Staging) verify() error {
-	for _, m := range st.checkpoint.Segments {
-		if err := st.verifySegment(m); err != nil {
+// verify checks every frame that arrived, and leaves each segment with a hint that is right.
+func (st *Staging) verify(hintBytes []int64) error {
+	for i, m := range st.checkpoint.Segments {
+		if err := st.verifySegment(m, hintBytes[i] > 0); err != nil {
 			return err
 		}
 	}
 	return st.store.fs.SyncDir(st.dir)
 }
 
-func (st *Staging) verifySegment(m disk.SegmentMeta) error {
+func (st *Staging) verifySegment(m disk.SegmentMeta, hinted bool) error {
 	s := st.store
 	seg, err := openSegment(s.fs, st.dir, m)
 	if err != nil {
 		return err
 	}
 	st.segments[seg.ID] = seg
-	limit := st.checkpoint.AppliedIndex
-	err = disk.WriteHint(s.fs, st.dir, seg.Segment, func(f *disk.Frame) error {
-		if f.Index > limit {
-			return &CorruptError{File: seg.Name, Offset: f.Offset, Reason: fmt.Sprintf("entry %d lies beyond the checkpoint's index %d", f.Index, limit)}
-		}
-		return nil
-	})
-	if err != nil {
+	if err := st.settleHint(seg, hinted); err != nil {
 		return err
 	}
 	h, err := disk.OpenHint(s.fs, st.dir, seg.Segment)
@@ -149,6 +140,33 @@ func (st *Staging) verifySegment(m disk.SegmentMeta) error {
 	st.hints[seg.ID] = h
 	seg.hinted.Store(true)
 	return nil
+}
+
+// settleHint reads all frames of a segment. A hint that came with it stays only if these frames
+// confirm it: otherwise, a wrong hint could spread to every replica.
+func (st *Staging) settleHint(seg *segment, hinted bool) error {
+	s, limit := st.store, st.checkpoint.AppliedIndex
+	withinLimit := func(f *disk.Frame) error {
+		if f.Index > limit {
+			return &CorruptError{File: seg.Name, Offset: f.Offset, Reason: fmt.Sprintf("entry %d lies beyond the checkpoint's index %d", f.Index, limit)}
+		}
+		return nil
+	}
+	if hinted && seg.Kind == disk.MergedSegment { // the first releases sent those of log segments too
+		var sum disk.SegmentSum
+		err := seg.Scan(func(f *disk.Frame, p *disk.Entry) error {
+			sum.Add(p)
+			return withinLimit(f)
+		})
+		if err != nil {
+			return err
+		}
+		if err = disk.CheckHint(s.fs, st.dir, seg.Segment, &sum.HintSum, false); err == nil {
+			return nil
+		}
+		s.logger.Warn("a received hint does not match its segment: making it anew; a hint is only a list of the segment's keys", "error", err)
+	}
+	return disk.WriteHint(s.fs, st.dir, seg.Segment, withinLimit)
 }
 
 // Info returns what the sender saved with the checkpoint.
@@ -166,6 +184,7 @@ func (st *Staging) Abort() {
 	// removes whatever is left.
 	for _, m := range st.checkpoint.Segments {
 		_ = st.store.fs.Remove(disk.SegmentName(st.dir, m.ID))
+		_ = st.store.fs.Remove(disk.HintName(st.dir, m.ID))
 	}
 	_ = disk.RemoveStaging(st.store.fs, st.dir)
 }

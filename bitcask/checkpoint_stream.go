@@ -19,7 +19,8 @@ import (
 //	"RCASKSTM" | format u32 | length u32 | JSON of streamHeader | CRC32C u32 of all before it
 //	then for each segment: its bytes | CRC32C u32 | its hint's bytes | CRC32C u32
 //
-// The hint and its CRC may be missing. Only older versions send hints, and receivers ignore them.
+// The hint and its CRC may be missing: only a merged Transfer has hints. Receivers of release 0.11
+// and earlier read past them.
 
 const (
 	streamMagic      = "RCASKSTM"

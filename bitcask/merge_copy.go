@@ -128,7 +128,7 @@ func (m *merger) finishOutput() error {
 }
 
 func (m *merger) copySegment(seg *segment) error {
-	return seg.Scan(func(f *disk.Frame, p *disk.Entry) error {
+	return m.store.scanAndProve(seg, func(f *disk.Frame, p *disk.Entry) error {
 		for i := range p.Records {
 			if err := m.copyRecord(seg, f, &p.Records[i]); err != nil {
 				return err

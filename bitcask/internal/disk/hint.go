@@ -105,18 +105,32 @@ func (w *HintWriter) tmpName() string { return HintName(w.dir, w.id) + ".tmp" }
 
 // AddKey adds one record, which must not be a clear.
 func (w *HintWriter) AddKey(k *Change) error {
-	w.keys = append(w.keys, byte(k.Flags&(FlagDelete|FlagsOfKind)))
-	w.keys = binary.LittleEndian.AppendUint16(w.keys, uint16(len(k.Key)))
-	w.keys = binary.LittleEndian.AppendUint32(w.keys, k.Offset)
-	w.keys = binary.LittleEndian.AppendUint32(w.keys, k.Size)
-	w.keys = binary.LittleEndian.AppendUint64(w.keys, k.Version)
-	w.keys = binary.LittleEndian.AppendUint64(w.keys, uint64(k.ExpireAt))
-	w.keys = append(w.keys, k.Key...)
+	w.keys = appendHintKey(w.keys, k)
 	w.header.Keys++
 	if len(w.keys) >= hintBlockBytes {
 		return w.flush(hintBlockKeys, &w.keys)
 	}
 	return nil
+}
+
+// hintFlags are the flags of a record that a hint keeps.
+const hintFlags = FlagDelete | FlagsOfKind
+
+func appendHintKey(b []byte, k *Change) []byte {
+	b = append(b, byte(k.Flags&hintFlags))
+	b = binary.LittleEndian.AppendUint16(b, uint16(len(k.Key)))
+	b = binary.LittleEndian.AppendUint32(b, k.Offset)
+	b = binary.LittleEndian.AppendUint32(b, k.Size)
+	b = binary.LittleEndian.AppendUint64(b, k.Version)
+	b = binary.LittleEndian.AppendUint64(b, uint64(k.ExpireAt))
+	return append(b, k.Key...)
+}
+
+func appendHintBlock(b []byte, kind uint32, payload []byte) []byte {
+	b = binary.LittleEndian.AppendUint32(b, uint32(len(payload)))
+	b = binary.LittleEndian.AppendUint32(b, kind)
+	b = binary.LittleEndian.AppendUint32(b, crc32.Update(crc32.Checksum(b[len(b)-8:], Castagnoli), Castagnoli, payload))
+	return append(b, payload...)
 }
 
 func (w *HintWriter) addPlace(index uint64, at Place) error {
@@ -136,11 +150,7 @@ func (w *HintWriter) flush(kind uint32, block *[]byte) error {
 	if len(*block) == 0 {
 		return nil
 	}
-	var head [hintBlockHeader]byte
-	binary.LittleEndian.PutUint32(head[0:], uint32(len(*block)))
-	binary.LittleEndian.PutUint32(head[4:], kind)
-	binary.LittleEndian.PutUint32(head[8:], crc32.Update(crc32.Checksum(head[:8], Castagnoli), Castagnoli, *block))
-	if _, err := w.file.WriteAt(append(head[:], *block...), w.at); err != nil {
+	if _, err := w.file.WriteAt(appendHintBlock(nil, kind, *block), w.at); err != nil {
 		return fmt.Errorf("write the hint of segment %d: %w", w.id, err)
 	}
 	w.at += int64(hintBlockHeader + len(*block))
@@ -188,6 +198,9 @@ func (w *HintWriter) Abort() {
 // HintReader reads a hint file whose header matches its segment.
 type HintReader struct {
 	hintHeader
+	// Sum is that of the keys, once Each has read them all.
+	Sum HintSum
+
 	file vfs.File
 	name string
 }
@@ -245,7 +258,8 @@ func (r *HintReader) Each(onKey func(Change), onPlace func(Place)) error {
 
 // each does the work of Each. It also returns the offset of the first block that cannot be read.
 func (r *HintReader) each(onKey func(Change), onPlace func(Place)) (at int64, err error) {
-	var keys, places uint64
+	var places uint64
+	r.Sum = HintSum{cleared: r.Cleared}
 	buf := make([]byte, 0, min(hintBlockBytes+hintKeyBytes+MaxKeyBytes, r.fileSize))
 	for at = hintHeaderBytes; at < r.fileSize; {
 		kind, b, err := readHintBlock(io.NewSectionReader(r.file, at, r.fileSize-at), buf)
@@ -259,7 +273,7 @@ func (r *HintReader) each(onKey func(Change), onPlace func(Place)) (at int64, er
 			if err != nil {
 				return at, err
 			}
-			keys += n
+			r.Sum.keys, r.Sum.crc = r.Sum.keys+n, crc32.Update(r.Sum.crc, Castagnoli, b)
 		case hintBlockPlaces:
 			places += uint64(len(b) / hintPlaceBytes)
 			for ; onPlace != nil && len(b) >= hintPlaceBytes; b = b[hintPlaceBytes:] {
@@ -268,7 +282,7 @@ func (r *HintReader) each(onKey func(Change), onPlace func(Place)) (at int64, er
 		}
 		at += size
 	}
-	if keys != r.Keys || places != r.Places {
+	if keys := r.Sum.keys; keys != r.Keys || places != r.Places {
 		return 0, fmt.Errorf("it has %d keys and %d places, should have %d and %d", keys, places, r.Keys, r.Places)
 	}
 	return 0, nil
@@ -302,6 +316,7 @@ func eachHintKey(b []byte, onKey func(Change)) (n uint64, err error) {
 		if len(b) < hintKeyBytes {
 			return n, fmt.Errorf("key entry cut off after %d bytes", len(b))
 		}
+		b[0] &= byte(hintFlags) // for the sum: the hints of release 0.1 may have other flags too
 		k := Change{
 			Flags:   Flags(b[0]),
 			Offset:  binary.LittleEndian.Uint32(b[3:]),
@@ -361,57 +376,6 @@ func (w *HintWriter) addEntry(kind SegmentKind, f *Frame, p *Entry) error {
 		if err := w.AddKey(r); err != nil {
 			return err
 		}
-	}
-	return nil
-}
-
-// HintSum is a checksum of the records in a hint or in a segment, in order. A hint and its segment
-// must have the same checksum.
-type HintSum struct {
-	keys uint64
-	crc  uint32
-}
-
-// Add adds one record to the checksum. It skips clears, because a hint does not list them.
-func (h *HintSum) Add(k *Change) {
-	if k.Flags&FlagClear != 0 {
-		return
-	}
-	var b [25]byte
-	b[0] = byte(k.Flags & (FlagDelete | FlagsOfKind))
-	binary.LittleEndian.PutUint32(b[1:], k.Offset)
-	binary.LittleEndian.PutUint32(b[5:], k.Size)
-	binary.LittleEndian.PutUint64(b[9:], k.Version)
-	binary.LittleEndian.PutUint64(b[17:], uint64(k.ExpireAt))
-	h.crc = crc32.Update(crc32.Update(h.crc, Castagnoli, b[:]), Castagnoli, k.Key)
-	h.keys++
-}
-
-// CheckHint reads a whole hint and compares it with its segment. The argument want is the checksum
-// of the segment's records, or nil if it is not known. If the hint is missing, the error is
-// fs.ErrNotExist.
-//
-// If part is true, seg may be only the beginning of a segment: the part that belongs to a
-// checkpoint. If the hint covers more than that part, CheckHint does not compare the two.
-func CheckHint(fs vfs.FS, dir string, seg *Segment, want *HintSum, part bool) error {
-	r, err := openHintThat(fs, dir, seg.ID, func(h *hintHeader) bool {
-		if part && h.segmentSize > seg.Size.Load() {
-			want = nil
-			return h.uid == seg.UID
-		}
-		return h.uid == seg.UID && h.segmentSize == seg.Size.Load()
-	})
-	if err != nil {
-		return err
-	}
-	defer r.Close()
-	var got HintSum
-	at, err := r.each(func(k Change) { got.Add(&k) }, nil)
-	if err == nil && want != nil && got != *want {
-		err = fmt.Errorf("its %d keys differ from the %d keys of its segment", got.keys, want.keys)
-	}
-	if err != nil {
-		return &CorruptError{File: r.name, Offset: at, Reason: err.Error() + "; a hint is made again from its segment"}
 	}
 	return nil
 }

@@ -67,3 +67,19 @@ func (s *shard) scan(d *Keydir, from uint64, count int, fn func(key []byte, it I
 		}
 	}
 }
+
+// Shards is the number of shards.
+const Shards = shards
+
+// ShardOf returns the number of the shard that has a key.
+func (d *Keydir) ShardOf(key []byte) int { return int(d.hash(key) >> (64 - shardBits)) }
+
+// EachInShard calls fn once for each key of a shard. The rules for fn are those of Scan.
+func (d *Keydir) EachInShard(shard int, fn func(key []byte, it Item)) {
+	s := &d.shards[shard]
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if s.used > 0 {
+		s.holding.each(d.Flushes(), fn)
+	}
+}

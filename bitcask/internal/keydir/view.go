@@ -82,3 +82,20 @@ func (v *View) unpin(i int) {
 		v.pinned[i] = nil
 	}
 }
+
+// EachInShard is Keydir.EachInShard at the moment of the view. Unlike Range, it does not use the
+// view up.
+func (v *View) EachInShard(shard int, fn func(key []byte, it Item)) {
+	if h := v.pinned[shard]; h != nil {
+		h.each(v.flushes, fn)
+	}
+}
+
+func (h *holding) each(flushes *keyspace.Flushes, fn func(key []byte, it Item)) {
+	for i := range h.slots {
+		if at := &h.slots[i]; at.addr != 0 {
+			r := h.record(at)
+			fn(r.key(), at.item(r, flushes))
+		}
+	}
+}

@@ -55,7 +55,7 @@ type verifier struct {
 	report *VerifyReport
 
 	frames, records uint64
-	sum             disk.HintSum
+	sum             disk.SegmentSum
 	damage          []disk.Damage
 }
 
@@ -90,7 +90,7 @@ func (v *verifier) verify(seg *disk.Segment) error {
 	}
 	var want *disk.HintSum
 	if len(v.damage) == 0 {
-		want = &v.sum
+		want = &v.sum.HintSum
 	}
 	live := slices.ContainsFunc(v.set.Manifest.Segments, func(sm disk.SegmentMeta) bool { return sm.ID == seg.ID })
 	err = disk.CheckHint(v.fs, v.dir, seg, want, !live)
@@ -108,7 +108,7 @@ func (v *verifier) verify(seg *disk.Segment) error {
 }
 
 func (v *verifier) walk(seg *disk.Segment) (end int64, err error) {
-	v.frames, v.records, v.sum, v.damage = 0, 0, disk.HintSum{}, nil
+	v.frames, v.records, v.sum, v.damage = 0, 0, disk.SegmentSum{}, nil
 	m := v.set.Manifest
 	w := &disk.Walker{
 		Seg: seg, Limit: seg.Size.Load(), Tail: seg.ID == m.Active, Synced: m.SyncedUpTo(seg.ID),
@@ -116,8 +116,8 @@ func (v *verifier) walk(seg *disk.Segment) (end int64, err error) {
 		Frame: func(_ *disk.Frame, p *disk.Entry) error {
 			v.frames++
 			v.records += uint64(len(p.Records))
+			v.sum.Add(p)
 			for i := range p.Records {
-				v.sum.Add(&p.Records[i])
 				if p.Records[i].Flags&disk.FlagsOfKind != 0 {
 					v.report.HasCollections = true
 				}
