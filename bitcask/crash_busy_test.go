@@ -14,7 +14,7 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
-// TestCrashSoakOfABusyStore: writers, background merges, scrubs and saved checkpoints run at the
+// TestCrashSoakOfABusyStore: writers, transactions, merges, scrubs and saved checkpoints run at the
 // same time. The process is killed, or power is lost, before random file operations of any of them.
 // The store must open, with every write that was durable, and with no value that was never written.
 // The other crash tests use a store that does one thing at a time.
@@ -83,11 +83,28 @@ type busyCrash struct {
 	during      string
 	killed      bool // not a power loss
 	least, most [busyKeys]uint64
+	counted     uint64 // a count that was acknowledged
+}
+
+// busyCounters is the number of goroutines that call countTwice.
+const busyCounters = 3
+
+// countTwice adds one to two keys, which must be equal.
+func countTwice(tx *Tx) (count uint64, err error) {
+	first, _ := tx.Get([]byte("count1"))
+	second, _ := tx.Get([]byte("count2"))
+	if string(first) != string(second) {
+		return 0, fmt.Errorf("the counts are %v and %v", first, second)
+	}
+	count, _ = binary.Uvarint(first)
+	next := binary.AppendUvarint(nil, count+1)
+	return count + 1, errors.Join(tx.Put([]byte("count1"), next), tx.Put([]byte("count2"), next))
 }
 
 func crashBusyStore(t *testing.T, rng *rand.Rand, o Options) (crashes []*busyCrash) {
 	t.Helper()
 	var begun, acked [busyKeys]atomic.Uint64
+	var counted atomic.Uint64
 	var mu sync.Mutex
 	mem := simdisk.NewMem()
 	o.FS = simdisk.NewFaulty(mem, func(op simdisk.Op) *simdisk.Fault {
@@ -96,7 +113,7 @@ func crashBusyStore(t *testing.T, rng *rand.Rand, o Options) (crashes []*busyCra
 		if op.Kind == simdisk.OpRead || len(crashes) == 50 || rng.IntN(100) > 0 {
 			return nil
 		}
-		c := &busyCrash{during: fmt.Sprint(op.Kind, " ", op.Name), killed: rng.IntN(2) == 0}
+		c := &busyCrash{during: fmt.Sprint(op.Kind, " ", op.Name), killed: rng.IntN(2) == 0, counted: counted.Load()}
 		for i := range c.least {
 			c.least[i] = acked[i].Load() // read before the disk is cloned
 		}
@@ -130,6 +147,17 @@ func crashBusyStore(t *testing.T, rng *rand.Rand, o Options) (crashes []*busyCra
 			}
 		})
 	}
+	for range busyCounters {
+		all.Go(func() {
+			for time.Now().Before(end) && !t.Failed() {
+				var count uint64
+				if err := s.Update(func(tx *Tx) (err error) { count, err = countTwice(tx); return err }); err != nil {
+					t.Errorf("count: %v", err)
+				}
+				counted.Store(count)
+			}
+		})
+	}
 	for n := 1; time.Now().Before(end) && !t.Failed(); n++ {
 		if err := saveCheckpoint(s, n); err != nil {
 			t.Errorf("save a checkpoint: %v", err)
@@ -143,7 +171,7 @@ func crashBusyStore(t *testing.T, rng *rand.Rand, o Options) (crashes []*busyCra
 func (c *busyCrash) verify(t *testing.T, o Options) {
 	t.Helper()
 	if o.Durability != Always && !c.killed {
-		c.least = [busyKeys]uint64{} // unsynced writes may be lost
+		c.least, c.counted = [busyKeys]uint64{}, 0 // unsynced writes may be lost
 	}
 	o.FS = c.fs
 	s, err := Open("db", &o)
@@ -160,6 +188,10 @@ func (c *busyCrash) verify(t *testing.T, o Options) {
 		if found < c.least[i] || found > c.most[i] || err != nil && !errors.Is(err, ErrNotFound) {
 			t.Errorf("durability %d, killed %v, crashed at %s: k%d is %v, %v; write %d was acknowledged, %d begun", o.Durability, c.killed, c.during, i, value, err, c.least[i], c.most[i])
 		}
+	}
+	var count uint64
+	if err := s.Update(func(tx *Tx) (err error) { count, err = countTwice(tx); return err }); err != nil || count <= c.counted {
+		t.Errorf("durability %d, killed %v, crashed at %s: the next count is %d, %v; %d was acknowledged", o.Durability, c.killed, c.during, count, err, c.counted)
 	}
 	must(t, s.Close())
 }

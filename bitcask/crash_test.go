@@ -1,7 +1,9 @@
 package bitcask
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -47,8 +49,53 @@ func (h *history) allows(got map[string]string) bool {
 		slices.ContainsFunc(h.unsynced, func(m map[string]string) bool { return maps.Equal(got, m) })
 }
 
-// do writes the changes as one batch, and records them in the history.
+// do writes the changes together, and records them in the history.
 func (h *history) do(s *Store, changes ...change) error {
+	h.inflight = changes
+	write := writeBatch
+	if fitsUpdate(changes) && len(changes[0].key)%2 == len(changes[0].value)%2 { // half of them
+		write = writeUpdate
+	}
+	if err := write(s, changes); err != nil {
+		return err
+	}
+	if s.opts.Durability == Always {
+		h.unsynced = nil
+	} else {
+		h.unsynced = append(h.unsynced, h.acked)
+	}
+	h.acked, h.inflight = h.after(), nil
+	return nil
+}
+
+func fitsUpdate(changes []change) bool {
+	return len(changes) > 0 && !slices.ContainsFunc(changes, func(c change) bool { return c.clear || strings.HasPrefix(c.value, kindMark) })
+}
+
+// writeUpdate first writes other values in a transaction that is undone, and then the changes.
+func writeUpdate(s *Store, changes []change) error {
+	undo := errors.New("undo")
+	err := s.Update(func(tx *Tx) error { return cmp.Or(tx.Put([]byte(changes[0].key), []byte("undone")), undo) })
+	if err != undo { //nolint:errorlint // nothing else may have failed
+		return err
+	}
+	return s.Update(func(tx *Tx) error {
+		for _, c := range changes {
+			key, err := []byte(c.key), error(nil)
+			if c.delete {
+				err = tx.Delete(key)
+			} else {
+				err = tx.Put(key, []byte(c.value))
+			}
+			if got, readErr := tx.Get(key); err != nil || string(got) != c.value || errors.Is(readErr, ErrNotFound) != c.delete {
+				return fmt.Errorf("after %+v, the transaction reads %q: %w", c, got, errors.Join(err, readErr))
+			}
+		}
+		return nil
+	})
+}
+
+func writeBatch(s *Store, changes []change) error {
 	var b Batch
 	for _, c := range changes {
 		var err error
@@ -64,17 +111,7 @@ func (h *history) do(s *Store, changes ...change) error {
 			return err
 		}
 	}
-	h.inflight = changes
-	if err := s.Write(&b); err != nil {
-		return err
-	}
-	if s.opts.Durability == Always {
-		h.unsynced = nil
-	} else {
-		h.unsynced = append(h.unsynced, h.acked)
-	}
-	h.acked, h.inflight = h.after(), nil
-	return nil
+	return s.Write(&b)
 }
 
 // randomChange returns the changes of one random operation. All operations use the same few keys.
@@ -124,13 +161,20 @@ func saveCheckpoint(s *Store, n int) error {
 	return c.Save(strconv.Itoa(n), nil)
 }
 
-// adoptCopy sends the store's own state through a stream and adopts it.
+// adoptCopy sends the store's own state through a stream and adopts it. For an odd n, the stream is
+// merged.
 func adoptCopy(s *Store, n int) error {
-	c, err := s.Checkpoint()
-	if err != nil {
-		return err
+	send := mergedCopyOf
+	if n%2 == 0 {
+		send = func(from, to *Store) (*Staging, error) {
+			c, err := from.Checkpoint()
+			if err != nil {
+				return nil, err
+			}
+			return copyOf(c, to)
+		}
 	}
-	in, err := copyOf(c, s)
+	in, err := send(s, s)
 	if err != nil {
 		return err
 	}
@@ -146,4 +190,17 @@ func copyOf(c *Checkpoint, to *Store) (*Staging, error) {
 		return nil, err
 	}
 	return to.Receive(st, acceptAny)
+}
+
+func mergedCopyOf(from, to *Store) (*Staging, error) {
+	transfer, err := from.BeginTransfer(context.Background())
+	if err != nil {
+		return nil, err
+	}
+	defer transfer.Release()
+	stream, _, err := transfer.Stream(nil)
+	if err = cmp.Or(transfer.Unmerged, err); err != nil {
+		return nil, err
+	}
+	return to.Receive(stream, acceptAny)
 }

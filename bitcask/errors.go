@@ -24,7 +24,7 @@ var (
 	ErrIncomplete = errors.New("bitcask: appended in part")
 	// ErrLocked: another process, or another Store in this process, has the directory open.
 	ErrLocked = disk.ErrLocked
-	// ErrTooLarge: a key or a value exceeds the limit. Nothing was written or read.
+	// ErrTooLarge: a key, a value or a transaction exceeds its limit. Nothing was written or read.
 	ErrTooLarge = errors.New("bitcask: too large")
 	// ErrEmptyKey: keys have at least one byte. Nothing was written.
 	ErrEmptyKey = errors.New("bitcask: empty key")
@@ -36,8 +36,13 @@ var (
 	ErrReplicated = errors.New("bitcask: a replicated store takes no direct writes")
 	// ErrNoEntry: the log holds no entry with that index.
 	ErrNoEntry = errors.New("bitcask: no such log entry")
-	// ErrReadOnly: a write to a store from OpenReadOnly. Nothing was written.
+	// ErrReadOnly: a write in a View, or to a store from OpenReadOnly. Nothing was written.
 	ErrReadOnly = disk.ErrReadOnly
+	// ErrTxDone: a Tx was used after its function had returned.
+	ErrTxDone = errors.New("bitcask: the transaction has ended")
+	// ErrInsideUpdate: the function of an Update has called a method of the store that would wait
+	// for that function. Nothing was changed.
+	ErrInsideUpdate = errors.New("bitcask: called from inside an Update, which holds up all other writes; use the Tx")
 	// ErrNoStore: the directory holds no store.
 	ErrNoStore = disk.ErrNoStore
 	// ErrNoBackup: the directory holds no complete backup. Nothing was changed.

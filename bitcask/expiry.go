@@ -71,7 +71,7 @@ func (sw *sweeper) deleteIfExpired(keys [][]byte) error {
 	if len(keys) == 0 {
 		return nil
 	}
-	s.appender.mu.Lock()
+	s.lockForWrite()
 	defer s.appender.mu.Unlock()
 	if err := s.commitAll(); err != nil { // a newer value may be in the log but not visible yet
 		return err

@@ -111,6 +111,9 @@ func (m *merges) mergeNext() (more bool, err error) {
 // are refused while a merge uses the reserve. If a segment cannot be read, Merge leaves it as it
 // is, continues with the other segments, and returns an error that names it.
 func (s *Store) Merge(ctx context.Context) error {
+	if err := s.updates.refuseInside(); err != nil {
+		return err
+	}
 	return s.inForeground(ctx, func(ctx context.Context) error {
 		s.ReadAgain()
 		if err := s.sweeper.deleteExpired(ctx, 0); err != nil && !errors.Is(err, ErrNoSpace) {

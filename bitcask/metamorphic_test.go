@@ -229,15 +229,36 @@ func TestMetamorphic(t *testing.T) {
 // write applies the changes of a step.
 func (m *metaStore) write(op metaOp) error {
 	if op.ttl > 0 {
-		return m.s.PutWithTTL([]byte(op.changes[0].key), []byte(op.changes[0].value), op.ttl)
+		key, value := []byte(op.changes[0].key), []byte(op.changes[0].value)
+		if m.rng.IntN(2) == 0 {
+			return m.s.Update(func(tx *Tx) error { return tx.PutWithTTL(key, value, op.ttl) })
+		}
+		return m.s.PutWithTTL(key, value, op.ttl)
 	}
 	h := history{acked: map[string]string{}}
 	return h.do(m.s, op.changes...)
 }
 
-// check compares one key, or all keys, with the expected contents.
+// reader is a store or a transaction.
+type reader interface {
+	Get(key []byte) ([]byte, error)
+	Scan(prefix []byte, fn func(key, value []byte) error) error
+}
+
+// check compares one key, or all keys, with the expected contents: directly, or in a transaction.
 func (m *metaStore) check(probe string, all bool, want map[string]string) error {
-	got, err := m.s.Get([]byte(probe))
+	inTx := func(tx *Tx) error { return checkReads(tx, probe, all, want) }
+	switch m.rng.IntN(3) {
+	case 0:
+		return m.s.View(inTx)
+	case 1:
+		return m.s.Update(inTx)
+	}
+	return checkReads(m.s, probe, all, want)
+}
+
+func checkReads(from reader, probe string, all bool, want map[string]string) error {
+	got, err := from.Get([]byte(probe))
 	if value, ok := want[probe]; string(got) != value || (err == nil) != ok || err != nil && !errors.Is(err, ErrNotFound) {
 		return fmt.Errorf("%s is %q, %w; should be %q", probe, got, err, value)
 	}
@@ -245,7 +266,7 @@ func (m *metaStore) check(probe string, all bool, want map[string]string) error 
 		return nil
 	}
 	found := map[string]string{}
-	err = m.s.Scan(nil, func(key, value []byte) error {
+	err = from.Scan(nil, func(key, value []byte) error {
 		if _, twice := found[string(key)]; twice {
 			return fmt.Errorf("key %s came twice", key)
 		}

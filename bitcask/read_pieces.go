@@ -17,6 +17,10 @@ import (
 func (s *Store) readString(key []byte) ([]byte, Item, error) {
 	p := s.Pin()
 	defer p.Close()
+	return p.readString(key)
+}
+
+func (p *Pin) readString(key []byte) ([]byte, Item, error) {
 	record, it, err := p.Read(key, math.MaxInt)
 	if err == nil {
 		err = it.liveString(p.Now)

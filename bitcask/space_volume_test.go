@@ -39,7 +39,12 @@ func TestStoreThatHasFilledItsVolumeFreesItself(t *testing.T) {
 					s = mustOpen(t, o)
 				}
 				for n, i := range rand.New(rand.NewPCG(seed(t), uint64(round))).Perm(keys) {
-					if err := s.Delete(fmt.Append(nil, "key/", i)); err != nil {
+					key := fmt.Append(nil, "key/", i)
+					remove := func() error { return s.Delete(key) }
+					if round == 1 {
+						remove = func() error { return s.Update(func(tx *Tx) error { return tx.Delete(key) }) }
+					}
+					if err := remove(); err != nil {
 						t.Fatalf("round %d: after %d of %d deletes: %v", round, n, keys, err)
 					}
 				}

@@ -16,6 +16,7 @@ func (s *Store) PutWithTTL(key, value []byte, ttl time.Duration) error {
 	if ttl <= 0 {
 		return fmt.Errorf("bitcask: time to live %s is not positive", ttl)
 	}
+	s.warnOfShortTTL(ttl)
 	return s.put(key, value, s.Now()+max(1, ttl.Milliseconds()))
 }
 
@@ -40,15 +41,20 @@ func (s *Store) checkValue(bytes int) error {
 	return nil
 }
 
-// Write applies a batch. The batch becomes visible as a whole, and a crash leaves either all of it
-// or nothing. Don't change the batch until Write returns. A batch that is valid in one term only
-// (see Batch.Reset) is refused, because this store has no terms.
+// Write applies a batch: all of it or nothing, also in a crash. [Store.Update] does the same, can
+// read too, and is harder to misuse. Don't change the batch until Write returns.
+//
+// Write refuses a batch that is valid in one term only (see Batch.Reset), because this store has no
+// terms. It also refuses one whose times look like durations, or have the wrong unit.
 //
 // Write appends the batch to the log, syncs, and then commits. Concurrent writers share one write
 // and one sync.
 func (s *Store) Write(b *Batch) error {
 	if b.Len() == 0 {
 		return nil
+	}
+	if err := s.checkTimes(b); err != nil {
+		return err
 	}
 	w := s.writers.take()
 	return s.writers.release(w, s.write(w, b))
@@ -70,18 +76,39 @@ func (s *Store) write(w *writer, b *Batch) error {
 	if b.Size() > disk.MaxFrameBytes { // checked before it can fail a whole group
 		return fmt.Errorf("%w: batch of %d bytes, the limit is %d", ErrTooLarge, b.Size(), disk.MaxFrameBytes)
 	}
-	err := s.writeChecked(w, b)
-	if err != nil && errors.Is(err, ErrNoSpace) && !s.opts.Merge.Disabled && onlyDeletes(Entry{Data: b.Bytes()}) {
-		return s.merges.mergeFor(func() error { return s.writeChecked(w, b) })
+	if err := s.updates.refuseInside(); err != nil {
+		return err
 	}
-	return err
+	err := s.writeChecked(w, b)
+	if err == nil || !s.mergeWouldHelp(err, b.Bytes()) {
+		return err
+	}
+	if err := s.appendAfterMerges(b.Bytes()); err != nil {
+		return err
+	}
+	return s.settle()
+}
+
+// mergeWouldHelp reports whether a batch of deletes has failed for lack of room.
+func (s *Store) mergeWouldHelp(err error, data []byte) bool {
+	return errors.Is(err, ErrNoSpace) && !s.opts.Merge.Disabled && onlyDeletes(Entry{Data: data})
+}
+
+// appendAfterMerges takes the turn before mergeFor takes its locks, as Update does.
+func (s *Store) appendAfterMerges(data []byte) error {
+	s.updates.turn.Lock()
+	defer s.updates.turn.Unlock()
+	if s.health.closing.Load() {
+		return ErrClosed
+	}
+	return s.merges.mergeFor(func() error { return s.appendInTurn(data) })
 }
 
 func (s *Store) writeChecked(w *writer, b *Batch) error {
 	if s.opts.Durability == Always {
 		return s.writeInGroup(w, b.Bytes())
 	}
-	s.appender.mu.Lock()
+	s.lockForWrite()
 	defer s.appender.mu.Unlock()
 	index, err := s.appendOwn(b.Bytes())
 	if err != nil {
@@ -153,10 +180,13 @@ const MaxKeyBytes = disk.MaxKeyBytes
 // Batch collects the records of one log entry, which become visible together or not at all. The
 // zero value is an empty batch that is valid in any term. If a key occurs twice, the later record
 // wins. A Batch is not safe for concurrent use.
+//
+// Batch was made for Raft. An application should use [Store.Update] instead.
 type Batch struct {
 	buf      []byte // header and records, as on disk
 	count    int
-	maxValue int // size of the largest value in bytes
+	maxValue int   // size of the largest value in bytes
+	soonest  int64 // the lowest expireAt that Put has got, or 0
 }
 
 // Reset empties the batch. An application passes 0 for both parameters, which are for Raft: term is
@@ -165,7 +195,7 @@ type Batch struct {
 func (b *Batch) Reset(term uint64, now int64) {
 	b.buf = append(b.buf[:0], make([]byte, disk.BatchHeaderBytes)...)
 	disk.PutBatchHeader(b.buf, 0, term, now)
-	b.count, b.maxValue = 0, 0
+	b.count, b.maxValue, b.soonest = 0, 0, 0
 }
 
 // Grow makes room for n more bytes of records, so that a large batch is not copied while it grows.
@@ -183,10 +213,14 @@ func (b *Batch) Detach() []byte {
 	return data
 }
 
-// Put adds a record that sets key to value. The parameter expireAt is in ms since 1970, 0 for
-// never. Put copies key and value.
+// Put adds a record that sets key to value. The parameter expireAt is no duration, but a moment in
+// ms since 1970: 0 for never, and 1 for long ago. Put copies key and value.
 func (b *Batch) Put(key, value []byte, expireAt int64) error {
-	return b.PutKind(key, value, expireAt, keyspace.String)
+	err := b.PutKind(key, value, expireAt, keyspace.String)
+	if err == nil && expireAt > 1 && (b.soonest == 0 || expireAt < b.soonest) {
+		b.soonest = expireAt
+	}
+	return err
 }
 
 // PutKind is Put for a record of any kind. Nodes store the parts of collections with it. Releases
@@ -224,7 +258,7 @@ func (b *Batch) Delete(key []byte) error {
 func (b *Batch) DeleteAll() {
 	b.lazyInit()
 	b.buf = b.buf[:disk.BatchHeaderBytes]
-	b.count, b.maxValue = 0, 0
+	b.count, b.maxValue, b.soonest = 0, 0, 0
 	b.add(disk.FlagClear, nil, nil, 0)
 }
 

@@ -3,6 +3,7 @@ package bitcask
 import (
 	"errors"
 	"sync"
+	"sync/atomic"
 )
 
 // Group commit. With the Durability Always, the writers that wait at the same time form a group.
@@ -23,6 +24,8 @@ type writers struct {
 	// Only the leader uses these. They are kept to save allocations.
 	members []*writer
 	entries []Entry
+
+	warned atomic.Bool // see warnOfShortTTL
 }
 
 // writer is the state of one call of Put, Delete or Write.
@@ -106,7 +109,7 @@ func (s *Store) writeInGroup(w *writer, data []byte) error {
 
 // lead writes the batches of a group, and gives each member its result.
 func (s *Store) lead(members []*writer) {
-	s.appender.mu.Lock()
+	s.lockForWrite()
 	before := s.log.lastLocked()
 	s.appendGroup(members)
 	last := s.log.lastLocked()
