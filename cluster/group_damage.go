@@ -44,6 +44,9 @@ type raftLog struct {
 
 // GetLog never fails to read an entry that is still to be applied, because raft would panic.
 func (l raftLog) GetLog(index uint64, out *raft.Log) error {
+	if s := l.instance; index == 1 && s.serving.Load() && s.raft.State() == raft.Leader && s.raft.AppliedIndex() > 1 && s.group.snapshotBeatsLog() {
+		return raft.ErrLogNotFound // so raft sends the snapshot
+	}
 	err := l.Log.GetLog(index, out)
 	if s := l.instance; err != nil && !errors.Is(err, raft.ErrLogNotFound) && s.serving.Load() && index > s.raft.AppliedIndex() {
 		s.endInsteadOfPanic(err)

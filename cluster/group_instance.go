@@ -100,7 +100,7 @@ func (g *Group) newInstance() (*raftInstance, error) {
 	notify := make(chan bool, notifyBuffer)
 	s.transport = saferaft.NewTransport(saferaft.NewStream(g.cfg.StreamLayer(), g.nodeID, g.addrs), g.addrs, g.watch, g.timeouts, log, &g.counters.Sent, replicas{g}, g.logs)
 	s.transport.CountVote, s.transport.GiveVote, s.transport.DamagedSnapshot = s.countVote, g.watermarks.mayVoteFor, g.damage.suspectSnapshot
-	s.transport.LeaderChanges = leaderchange.Of(g)
+	s.transport.SendSnapshot, s.transport.LeaderChanges = s.sendSnapshot, leaderchange.Of(g)
 	var r *raft.Raft
 	err := saferaft.WithoutPanic(func() (err error) { // raft panics if it cannot read a log entry
 		r, err = raft.NewRaft(raftConfig(g.nodeID, g.cfg.Timing.Heartbeat, notify, saferaft.NewLeaseLogger(log, g.timeouts)), machine, raftLog{g.logs, s}, raftVotes{g.stable, s}, s.snapshots, s.transport)

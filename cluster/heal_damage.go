@@ -77,9 +77,9 @@ func (d *damage) forgetPassed() {
 // suspectSnapshot records that another node has found damage in a snapshot from this one.
 func (d *damage) suspectSnapshot() { d.suspect.Notify() }
 
-// verifySnapshots reads the saved snapshots after each call of suspectSnapshot, until ctx ends.
-// Otherwise this leader would send the same damage for ever. But the damage may be on the other
-// node's disk.
+// verifySnapshots reads what a snapshot is made of after each call of suspectSnapshot, until ctx
+// ends. Otherwise this leader could send the same damage for ever. But the damage may be on the
+// other node's disk.
 func (d *damage) verifySnapshots(ctx context.Context) {
 	for {
 		select {
@@ -87,19 +87,13 @@ func (d *damage) verifySnapshots(ctx context.Context) {
 			return
 		case <-d.suspect:
 		}
-		for _, saved := range d.store.Checkpoints() {
-			d.verifySnapshot(ctx, saved.Name)
+		checkpoint, err := d.store.Checkpoint()
+		if err != nil {
+			continue // the store is closed
 		}
-	}
-}
-
-func (d *damage) verifySnapshot(ctx context.Context, name string) {
-	checkpoint, err := d.store.OpenCheckpoint(name)
-	if err != nil {
-		return // a newer snapshot may have replaced it
-	}
-	defer checkpoint.Release()
-	if err := checkpoint.Verify(ctx); errors.Is(err, bitcask.ErrCorrupt) {
-		d.note(err)
+		if err := checkpoint.Verify(ctx); errors.Is(err, bitcask.ErrCorrupt) {
+			d.note(err)
+		}
+		checkpoint.Release()
 	}
 }

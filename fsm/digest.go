@@ -169,6 +169,13 @@ type snapshotInfo struct {
 	raft.SnapshotMeta
 	LogDigest uint32      `json:",omitempty"` // of the log up to the snapshot's last entry
 	Terms     []termStart `json:",omitempty"` // where the terms of that log began
+	Sent      *sending    `json:",omitempty"` // only in a stream, and not from release 0.11 or earlier
+}
+
+// sending is what a sender tells for the receiver's log.
+type sending struct {
+	Reason   string // why the receiver gets a snapshot
+	Unmerged string `json:",omitempty"` // why that is not merged
 }
 
 func parseInfo(data []byte) (*snapshotInfo, error) {

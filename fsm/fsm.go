@@ -117,6 +117,7 @@ func (f *FSM) Restore(source io.ReadCloser) error {
 	}
 	f.OnAdopt()
 	f.OnApplied()
-	f.logger.Info("adopted a snapshot: a copy of the leader's data has replaced the data of this node", "index", f.AppliedIndex(), "keys", f.store.Len())
+	f.logger.Info("adopted a snapshot: a copy of another node's data has replaced the data of this node",
+		append([]any{"index", f.AppliedIndex(), "keys", f.store.Len()}, r.facts()...)...)
 	return nil
 }

@@ -45,6 +45,14 @@ func (h *holds) take(index uint64, size int64) *hold {
 	return k
 }
 
+// moveTo is take for a receiver that gets a later snapshot instead.
+func (k *hold) moveTo(index uint64, size int64) {
+	k.owner.mu.Lock()
+	defer k.owner.mu.Unlock()
+	k.index, k.bytes = index, max(size, minHoldBytes)
+	k.owner.held[k] = struct{}{}
+}
+
 // release is called when the snapshot was sent. It sets the time when the hold ends.
 func (k *hold) release() {
 	k.owner.mu.Lock()

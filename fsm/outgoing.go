@@ -1,10 +1,14 @@
 package fsm
 
 import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
 	"io"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/hashicorp/raft"
 )
 
 const (
@@ -20,10 +24,12 @@ const (
 
 // outgoing is a snapshot that is being sent to a follower. Only one goroutine uses it.
 type outgoing struct {
-	stream     io.Reader
-	store      *bitcask.Store
-	checkpoint *bitcask.Checkpoint
-	hold       *hold
+	logs    *LogStore
+	meta    *raft.SnapshotMeta // the one that Open has returned
+	stream  io.Reader
+	err     error // why there is no stream
+	release func()
+	hold    *hold
 
 	applied   uint64    // the store's index at the last rest
 	busyUntil time.Time // quietTime after that index last changed
@@ -31,7 +37,65 @@ type outgoing struct {
 	step      int       // bytes since the last rest
 }
 
+// openOutgoing opens the saved snapshot, and sets its size. If a full disk has taken its files, only
+// reading fails, because Refresh does not need them.
+func openOutgoing(logs *LogStore, meta *raft.SnapshotMeta) *outgoing {
+	o := &outgoing{logs: logs, meta: meta, release: func() {}}
+	checkpoint, err := logs.store.OpenCheckpoint(meta.ID)
+	if err == nil {
+		o.release = checkpoint.Release
+		o.stream, meta.Size, err = checkpoint.Stream()
+	}
+	if err != nil {
+		o.err = fmt.Errorf("open snapshot %q: %w", meta.ID, err)
+	}
+	o.applied, _ = logs.store.Applied()
+	o.hold = logs.holds.take(meta.Index-1, meta.Size)
+	return o
+}
+
+// Refresh replaces the saved snapshot, of which nothing was read yet, with merged segments and
+// hints of everything that is applied now. reason is for the receiver's log. unmerged is as in
+// bitcask.Transfer.
+//
+// Refresh returns the metadata that Open has returned, and changes it: raft v1.7.3 takes the
+// receiver's next index from there. If raft used the old index, it would only send entries that
+// the receiver skips (SkipSnapshot).
+func (o *outgoing) Refresh(ctx context.Context, reason string) (meta *raft.SnapshotMeta, unmerged string, err error) {
+	transfer, err := o.logs.store.BeginTransfer(ctx)
+	if err != nil {
+		return nil, "", err
+	}
+	o.release()
+	o.release, o.err = transfer.Release, errors.New("the snapshot could not be refreshed")
+	if transfer.Unmerged != nil {
+		unmerged = transfer.Unmerged.Error()
+	}
+	members, membersIndex, err := o.logs.LastConfiguration(transfer.Index())
+	if err != nil {
+		return nil, "", err
+	}
+	if membersIndex == 0 {
+		return nil, "", fmt.Errorf("the members at entry %d are no longer known", transfer.Index())
+	}
+	described := o.logs.describe(transfer.Index(), transfer.Term(), members, membersIndex)
+	described.Sent = &sending{Reason: reason, Unmerged: unmerged}
+	info, err := json.Marshal(described)
+	if err != nil {
+		return nil, "", err
+	}
+	if o.stream, described.Size, err = transfer.Stream(info); err != nil {
+		return nil, "", err
+	}
+	*o.meta, o.applied, o.err = described.SnapshotMeta, described.Index, nil
+	o.hold.moveTo(described.Index-1, described.Size)
+	return o.meta, unmerged, nil
+}
+
 func (o *outgoing) Read(p []byte) (int, error) {
+	if o.err != nil {
+		return 0, o.err
+	}
 	if o.step >= stepBytes {
 		o.rest()
 	}
@@ -45,13 +109,13 @@ func (o *outgoing) Read(p []byte) (int, error) {
 // soon be too long: it would need another snapshot, and so on for ever.
 func (o *outgoing) rest() {
 	now := time.Now()
-	applied, _ := o.store.Applied()
+	applied, _ := o.logs.store.Applied()
 	if applied != o.applied {
 		o.applied, o.busyUntil = applied, now.Add(quietTime)
 	}
 	share := time.Duration(o.step) * time.Second / busyRate
 	o.step, o.due = 0, o.due.Add(share)
-	if o.due.Before(now.Add(-share)) || now.After(o.busyUntil) || o.store.LogBytes(o.hold.index, applied) > o.hold.bytes/2 {
+	if o.due.Before(now.Add(-share)) || now.After(o.busyUntil) || o.logs.store.LogBytes(o.hold.index, applied) > o.hold.bytes/2 {
 		o.due = now
 	}
 	time.Sleep(o.due.Sub(now))
@@ -59,6 +123,6 @@ func (o *outgoing) rest() {
 
 func (o *outgoing) Close() error {
 	o.hold.release()
-	o.checkpoint.Release()
+	o.release()
 	return nil
 }

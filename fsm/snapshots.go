@@ -1,10 +1,12 @@
 package fsm
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -35,7 +37,7 @@ func NewSnapshotStore(logs *LogStore) *SnapshotStore {
 
 // Create opens a sink for a received snapshot.
 func (s *SnapshotStore) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration, configurationIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
-	return &sink{snapshots: s, meta: raft.SnapshotMeta{
+	return &sink{snapshots: s, began: time.Now(), meta: raft.SnapshotMeta{
 		Version: version, ID: fmt.Sprintf("%d-%d-%d", term, index, time.Now().UnixMilli()),
 		Index: index, Term: term, Configuration: configuration, ConfigurationIndex: configurationIndex,
 	}}, nil
@@ -98,16 +100,24 @@ func (s *SnapshotStore) Begin(members raft.Configuration) error {
 }
 
 func (s *SnapshotStore) save(checkpoint *bitcask.Checkpoint, configuration raft.Configuration, configurationIndex uint64) error {
-	index, term := checkpoint.Index(), checkpoint.Term()
-	meta := raft.SnapshotMeta{
-		Version: raft.SnapshotVersionMax, ID: fmt.Sprintf("%d-%d-%d", term, index, time.Now().UnixMilli()),
-		Index: index, Term: term, Configuration: configuration, ConfigurationIndex: configurationIndex,
-	}
-	info, err := json.Marshal(&snapshotInfo{meta, s.logs.Digest(index, term), s.logs.terms(index)})
+	described := s.logs.describe(checkpoint.Index(), checkpoint.Term(), configuration, configurationIndex)
+	info, err := json.Marshal(described)
 	if err != nil {
-		return fmt.Errorf("snapshot %q: %w", meta.ID, err)
+		return fmt.Errorf("snapshot %q: %w", described.ID, err)
 	}
-	return checkpoint.Save(meta.ID, info)
+	return checkpoint.Save(described.ID, info)
+}
+
+// describe returns the description of a new snapshot that ends with an entry.
+func (l *LogStore) describe(index, term uint64, configuration raft.Configuration, configurationIndex uint64) *snapshotInfo {
+	return &snapshotInfo{
+		SnapshotMeta: raft.SnapshotMeta{
+			Version: raft.SnapshotVersionMax, ID: fmt.Sprintf("%d-%d-%d", term, index, time.Now().UnixMilli()),
+			Index: index, Term: term, Configuration: configuration, ConfigurationIndex: configurationIndex,
+		},
+		LogDigest: l.Digest(index, term),
+		Terms:     slices.DeleteFunc(l.terms(index), func(t termStart) bool { return t.Index > index }), // a later snapshot may have been saved
+	}
 }
 
 // List returns the saved snapshot, if there is one.
@@ -125,7 +135,8 @@ func (s *SnapshotStore) List() ([]*raft.SnapshotMeta, error) {
 
 // Open returns the metadata and the stream of a snapshot. For the receiver, Open also keeps the
 // snapshot's last entry and the later ones in the log (holds.go). The last entry is needed because
-// the first request after the snapshot names it as the previous one.
+// the first request after the snapshot names it as the previous one. A sender should refresh the
+// stream before it reads it (outgoing.Refresh).
 func (s *SnapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	s.mu.Lock()
 	arrived := s.arrived
@@ -139,21 +150,9 @@ func (s *SnapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 		return nil, nil, err
 	}
 	for _, meta := range list {
-		if meta.ID != id {
-			continue
+		if meta.ID == id {
+			return meta, openOutgoing(s.logs, meta), nil
 		}
-		checkpoint, err := s.store.OpenCheckpoint(id)
-		if err != nil {
-			return nil, nil, fmt.Errorf("open snapshot %q: %w", id, err)
-		}
-		stream, size, err := checkpoint.Stream()
-		if err != nil {
-			checkpoint.Release()
-			return nil, nil, fmt.Errorf("open snapshot %q: %w", id, err)
-		}
-		meta.Size = size
-		applied, _ := s.store.Applied()
-		return meta, &outgoing{stream: stream, store: s.store, checkpoint: checkpoint, hold: s.logs.holds.take(meta.Index-1, meta.Size), applied: applied}, nil
 	}
 	return nil, nil, fmt.Errorf("open snapshot %q: there is none of that name", id)
 }
@@ -176,6 +175,7 @@ func (s *SnapshotStore) setArrived(r *received) {
 // sink receives a snapshot.
 type sink struct {
 	snapshots *SnapshotStore
+	began     time.Time
 	meta      raft.SnapshotMeta
 	staging   *bitcask.Staging // nil until all has arrived
 }
@@ -217,7 +217,7 @@ func (s *SnapshotStore) ArrivingBytes() int64 { return s.arriving.Load() }
 
 // Close keeps the snapshot for Restore.
 func (k *sink) Close() error {
-	k.snapshots.setArrived(&received{snapshots: k.snapshots, meta: k.meta, staging: k.staging})
+	k.snapshots.setArrived(&received{snapshots: k.snapshots, began: k.began, meta: k.meta, staging: k.staging})
 	return nil
 }
 
@@ -233,8 +233,10 @@ func (k *sink) Cancel() error {
 // stream, but nobody reads that stream, because the data is on disk already.
 type received struct {
 	snapshots *SnapshotStore
+	began     time.Time
 	meta      raft.SnapshotMeta
 	staging   *bitcask.Staging
+	sent      *sending // set by adopt, if the sender has told
 }
 
 func (r *received) Read([]byte) (int, error) { return 0, io.EOF }
@@ -245,11 +247,22 @@ func (r *received) adopt() error {
 	if err != nil {
 		return fmt.Errorf("snapshot %q: %w", r.meta.ID, err)
 	}
-	info, err := json.Marshal(&snapshotInfo{r.meta, sent.LogDigest, sent.Terms})
+	r.sent = sent.Sent
+	info, err := json.Marshal(&snapshotInfo{SnapshotMeta: r.meta, LogDigest: sent.LogDigest, Terms: sent.Terms})
 	if err != nil {
 		return fmt.Errorf("snapshot %q: %w", r.meta.ID, err)
 	}
 	err = r.snapshots.store.Adopt(r.staging, bitcask.CheckpointInfo{Name: r.meta.ID, Index: r.meta.Index, Term: r.meta.Term, Info: info})
 	r.snapshots.setArrived(nil)
 	return err
+}
+
+// facts returns the attributes for the log.
+func (r *received) facts() []any {
+	sent := cmp.Or(r.sent, &sending{Reason: "the sender's log lacks entries that this node needs", Unmerged: "the sender runs release 0.11 or earlier"})
+	facts := []any{"reason", sent.Reason, "bytes", r.meta.Size, "took", time.Since(r.began).Round(time.Millisecond), "merged", sent.Unmerged == ""}
+	if sent.Unmerged != "" {
+		facts = append(facts, "because", sent.Unmerged)
+	}
+	return facts
 }

@@ -3,6 +3,7 @@ package server
 import (
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -181,6 +182,10 @@ func TestRestoredClusterServesTheNewestDataOfItsReplica(t *testing.T) {
 				r.awaitReady()
 				r.mustHave("order", "paid")
 				r.mustHave("page0", restoredPage)
+				merged := regexp.MustCompile(`adopted a snapshot.*reason="the cluster has no leader.*merged=true`)
+				if merged.MatchString(r.log.String()) != (c.voters == 3) {
+					t.Errorf("the log does not tell of the right kind of copy:\n%s", r.log.String())
+				}
 				r.set("order", "sent")
 				r.mustHave("order", "sent")
 			})

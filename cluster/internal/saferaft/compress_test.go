@@ -53,6 +53,20 @@ func TestSnapshotTravelsCompressed(t *testing.T) {
 	})
 }
 
+func TestNodeThatIsDownCostsItsLeaderNoWalkOverAllKeys(t *testing.T) {
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		sender, _ := pair(t) // its question about the receiver's log gets no answer
+		sender.SendSnapshot = func(string, *raft.InstallSnapshotRequest, *raft.InstallSnapshotResponse, io.Reader, func() error) error {
+			t.Error("a snapshot is prepared")
+			return nil
+		}
+		if err := sender.send("r", bytes.NewReader(nil), 0); err == nil {
+			t.Error("the snapshot counts as sent")
+		}
+	})
+}
+
 // TestLeaderThatFallsSilentInASnapshot: raft's main thread reads the snapshot, and also votes. The
 // thread must not wait for ever.
 func TestLeaderThatFallsSilentInASnapshot(t *testing.T) {

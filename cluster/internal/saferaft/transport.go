@@ -70,6 +70,11 @@ type Transport struct {
 	GiveVote        func(candidate string, lastIndex, lastTerm uint64) bool
 	DamagedSnapshot func()
 
+	// SendSnapshot, if it is set, is called when a snapshot has its turn. It may replace the contents
+	// of data and change req to match, and then calls send, which fills resp. Set it before raft
+	// starts.
+	SendSnapshot func(to string, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader, send func() error) error
+
 	// LeaderChanges gets an announcement when raft's leader, its role, or Calling changes. Set it
 	// before raft starts.
 	LeaderChanges *leaderchange.Signal
@@ -178,7 +183,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 	return t.log.Await(seq) // raft may commit the entries when this returns, so they must be on this node's disk too
 }
 
-// InstallSnapshot sends a snapshot, compressed where that is faster (package codec). Two kinds of
+// InstallSnapshot sends a snapshot, compressed where that is faster (package codec). Three kinds of
 // nodes get none:
 //
 //   - A node that already has the snapshot's last entry. If its disk is full, it refuses new
@@ -187,6 +192,8 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 //     that it has acknowledged.
 //   - A node in a newer term. It would close the connection because it does not want the snapshot,
 //     and this leader would not learn of the newer term.
+//   - A node that does not answer. raft tries it again and again, and to prepare a snapshot takes a
+//     walk over all keys.
 //
 // Snapshots are sent one at a time, unless one takes very long. Several at the same time would all
 // arrive late, and no node can store entries before it has its whole snapshot.
@@ -196,6 +203,9 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 		resp.Term, resp.Success = max(term, req.Term), held
 		return t.logs.CheckTerm(term)
 	}
+	if term == 0 && t.SendSnapshot != nil && !t.AnswersHeartbeats(string(id)) {
+		return errors.New("the node does not answer")
+	}
 	select {
 	case t.sending <- struct{}{}:
 		defer func() { <-t.sending }()
@@ -203,7 +213,15 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	case <-t.closing:
 		return net.ErrClosed
 	}
-	err := t.NetworkTransport.InstallSnapshot(id, target, codec.Compress(req), resp, codec.NewCompressor(data, t.sent.add))
+	send := func() error {
+		return t.NetworkTransport.InstallSnapshot(id, target, codec.Compress(req), resp, codec.NewCompressor(data, req.Size, t.sent.add))
+	}
+	var err error
+	if t.SendSnapshot == nil {
+		err = send()
+	} else {
+		err = t.SendSnapshot(string(id), req, resp, data, send)
+	}
 	if err != nil && t.DamagedSnapshot != nil && strings.Contains(err.Error(), bitcask.ErrCorrupt.Error()) { // raft sends errors as text
 		t.DamagedSnapshot()
 	}

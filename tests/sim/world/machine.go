@@ -223,6 +223,7 @@ func (p *process) Write(line []byte) (int, error) {
 	if p.dead.Load() {
 		return len(line), nil
 	}
+	p.watchSnapshots(line)
 	return p.w.Write(line)
 }
 

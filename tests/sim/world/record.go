@@ -21,6 +21,7 @@ import (
 // The rare states. A long search must reach each one.
 const (
 	snapshotInstalled = "a snapshot was installed"
+	snapshotBeatLog   = "a node got a merged snapshot, although the log was complete"
 	receiptUsed       = "a receipt told the outcome of a write"
 	longAcrossTerms   = "a long command ran when its leader was lost"
 	longHoldsOthers   = "writes waited for a long command"
@@ -55,7 +56,7 @@ const (
 )
 
 var rareStates = []string{
-	snapshotInstalled, receiptUsed, longAcrossTerms, longHoldsOthers, merged, diskWasFull, stoppedByItself, unknownOutcome,
+	snapshotInstalled, snapshotBeatLog, receiptUsed, longAcrossTerms, longHoldsOthers, merged, diskWasFull, stoppedByItself, unknownOutcome,
 	votersChanged, longOutage, levelRaised, diedVoting, healed, wasSetBack, holderExcused, historyGone,
 	rotHealed, diedFounding, foundingCut, oldNodeBack, memoryWasFull,
 	flushedPastNode, doubtExplained, refusedAtLimit, replayedCompacted,

@@ -1,6 +1,7 @@
 package codec
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/binary"
 	"errors"
@@ -38,6 +39,10 @@ const (
 	// maxSkipped is the largest number of blocks that are sent uncompressed between two tries to
 	// compress. So values that are already compressed cost one try in 65 blocks.
 	maxSkipped = 64
+	// gatherTime is how long a block may take to fill. After that it is sent uncompressed as it
+	// comes, because the receiver takes a long silence for a failed sender. A merged snapshot comes
+	// slowly where little of a slow disk is alive.
+	gatherTime = time.Second
 
 	compressedMagic = "raftcask-zstd\x00"
 )
@@ -46,6 +51,7 @@ const (
 // network, estimated from the speed of the last blocks. Only one goroutine uses it.
 type Compressor struct {
 	src     io.Reader
+	left    int64 // original bytes that are still to be sent
 	encoder *zstd.Encoder
 	count   func(raw, wire int) // gets the size of each block, before and after compression
 
@@ -67,11 +73,12 @@ func (p *pace) add(d time.Duration, bytes int) {
 
 func (p *pace) perByte() float64 { return p.seconds / max(p.bytes, 1) }
 
-// NewCompressor returns the compressed stream of src, and tells count the size of each block.
-func NewCompressor(src io.Reader, count func(raw, wire int)) *Compressor {
+// NewCompressor returns the compressed stream of src, which has size bytes. It tells count the size
+// of each block.
+func NewCompressor(src io.Reader, size int64, count func(raw, wire int)) *Compressor {
 	// NewWriter and NewReader fail only if an option is invalid.
 	encoder, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false))
-	return &Compressor{src: src, encoder: encoder, count: count, block: make([]byte, blockHead+blockBytes), packed: make([]byte, blockHead)}
+	return &Compressor{src: src, left: size, encoder: encoder, count: count, block: make([]byte, blockHead+blockBytes), packed: make([]byte, blockHead)}
 }
 
 // compressedBound returns how many bytes a snapshot of this size can take on the wire at most.
@@ -86,32 +93,61 @@ func (s *Compressor) Read([]byte) (int, error) {
 
 // WriteTo implements io.WriterTo. It times the writes, to learn whether compression pays.
 func (s *Compressor) WriteTo(w io.Writer) (total int64, err error) {
-	for {
-		n, err := io.ReadFull(s.src, s.block[blockHead:])
-		if errors.Is(err, io.EOF) {
-			return total, nil
-		}
-		if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
-			return total, err
-		}
-		out := s.pack(s.block[:blockHead+n])
-		start := time.Now()
-		for piece := range slices.Chunk(out, pieceBytes) {
-			sent, err := w.Write(piece)
-			total += int64(sent)
-			if err != nil {
-				return total, err
-			}
-		}
-		s.sending.add(time.Since(start), len(out))
-		s.count(n, len(out))
+	for s.left > 0 && err == nil {
+		var sent int
+		sent, err = s.sendBlock(w, s.block[:blockHead+min(s.left, blockBytes)])
+		total += int64(sent)
 	}
+	return total, err
+}
+
+func (s *Compressor) sendBlock(w io.Writer, block []byte) (sent int, err error) {
+	size := len(block) - blockHead
+	binary.LittleEndian.PutUint32(block, uint32(size))
+	for filled, began := blockHead, time.Now(); filled < len(block); {
+		n, err := io.ReadAtLeast(s.src, block[filled:], 1)
+		if errors.Is(err, io.EOF) {
+			err = io.ErrUnexpectedEOF
+		}
+		if err != nil {
+			return sent, err
+		}
+		if filled += n; filled < len(block) && time.Since(began) > gatherTime {
+			if err := send(w, block[sent:filled]); err != nil {
+				return sent, err
+			}
+			sent = filled
+		}
+	}
+	if sent == 0 {
+		block = s.pack(block)
+	}
+	start := time.Now()
+	if err := send(w, block[sent:]); err != nil {
+		return sent, err
+	}
+	s.sending.add(time.Since(start), len(block)-sent)
+	s.left -= int64(size)
+	s.count(size, len(block))
+	return len(block), nil
+}
+
+// send writes data, and leaves none of it in raft's buffer.
+func send(w io.Writer, data []byte) error {
+	for piece := range slices.Chunk(data, pieceBytes) {
+		if _, err := w.Write(piece); err != nil {
+			return err
+		}
+	}
+	if buffered, ok := w.(*bufio.Writer); ok {
+		return buffered.Flush()
+	}
+	return nil
 }
 
 // pack returns a block in the form in which it is sent.
 func (s *Compressor) pack(block []byte) []byte {
 	size := len(block) - blockHead
-	binary.LittleEndian.PutUint32(block, uint32(size))
 	if s.skip > 0 {
 		s.skip--
 		return block

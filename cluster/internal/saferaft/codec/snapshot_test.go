@@ -1,12 +1,15 @@
 package codec
 
 import (
+	"bufio"
 	"bytes"
 	"errors"
 	"io"
 	"math/rand/v2"
 	"testing"
 	"testing/iotest"
+	"testing/synctest"
+	"time"
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 )
@@ -15,7 +18,7 @@ import (
 func compressAll(t testing.TB, data []byte) []byte {
 	t.Helper()
 	var raw, wire int
-	s := NewCompressor(iotest.HalfReader(bytes.NewReader(data)), func(r, w int) { raw, wire = raw+r, wire+w })
+	s := NewCompressor(iotest.HalfReader(bytes.NewReader(data)), int64(len(data)), func(r, w int) { raw, wire = raw+r, wire+w })
 	s.sending = pace{1e9, 1}
 	var wireBytes bytes.Buffer
 	if _, err := io.Copy(&wireBytes, s); err != nil {
@@ -53,7 +56,7 @@ func TestCompressedSnapshotComesOutAsItWas(t *testing.T) {
 // TestRandomDataIsHardlyTried: compressing what cannot be compressed costs time and brings nothing.
 func TestRandomDataIsHardlyTried(t *testing.T) {
 	random := bytes.Repeat(clustertest.SnapshotLike(rand.New(rand.NewPCG(2, 2)), blockBytes, 0), 100)
-	s := NewCompressor(bytes.NewReader(random), func(int, int) {})
+	s := NewCompressor(bytes.NewReader(random), int64(len(random)), func(int, int) {})
 	if _, err := io.Copy(io.Discard, s); err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +70,7 @@ func TestRandomDataIsHardlyTried(t *testing.T) {
 func TestCompressionHasToBeFasterThanTheNetwork(t *testing.T) {
 	text := clustertest.SnapshotLike(rand.New(rand.NewPCG(7, 7)), blockBytes, 1)
 	for _, secondsPerByte := range []float64{0, 1} {
-		s := NewCompressor(nil, nil)
+		s := NewCompressor(nil, 0, nil)
 		compressed := 0
 		for range 20 {
 			s.sending = pace{secondsPerByte, 1}
@@ -120,5 +123,48 @@ func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+// slowReader gives 10 KiB a second, as a merged snapshot does where little of a slow disk is alive.
+type slowReader struct{ io.Reader }
+
+func (r slowReader) Read(p []byte) (int, error) {
+	time.Sleep(time.Second)
+	return r.Reader.Read(p[:min(len(p), 10<<10)])
+}
+
+// silences notes the longest time between two writes.
+type silences struct {
+	bytes.Buffer
+	last    time.Time
+	longest time.Duration
+}
+
+func (s *silences) Write(p []byte) (int, error) {
+	s.longest, s.last = max(s.longest, time.Since(s.last)), time.Now()
+	return s.Buffer.Write(p)
+}
+
+func TestReceiverOfASlowSnapshotDoesNotTakeItsSenderForDead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		data, wire := make([]byte, blockBytes*5/2), &silences{last: time.Now()}
+		for i := range data {
+			data[i] = byte(i >> 10)
+		}
+		src := io.MultiReader(bytes.NewReader(data[:blockBytes]), slowReader{bytes.NewReader(data[blockBytes:])})
+		if _, err := NewCompressor(src, int64(len(data)), func(int, int) {}).WriteTo(bufio.NewWriterSize(wire, 256<<10)); err != nil {
+			t.Fatal(err)
+		}
+		got, err := io.ReadAll(newDecompressor(&wire.Buffer, int64(len(data))))
+		if err != nil || !bytes.Equal(got, data) || wire.longest > 2*gatherTime {
+			t.Errorf("%d bytes of %d came out, after silences of up to %s: %v", len(got), len(data), wire.longest, err)
+		}
+	})
+}
+
+func TestSnapshotThatEndsEarlyIsAnError(t *testing.T) {
+	if _, err := NewCompressor(bytes.NewReader(make([]byte, 10)), 11, nil).WriteTo(io.Discard); !errors.Is(err, io.ErrUnexpectedEOF) {
+		t.Errorf("got %v", err)
 	}
 }
