@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"slices"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
@@ -37,9 +36,6 @@ func (t *snapshotter) look() {
 	stats := g.store.Stats()
 	due := max(limits.SnapshotBytes, t.left+(limits.SnapshotBytes-limits.TrailingBytes)/2)
 	t.left = min(t.left, stats.LogBytes)
-	// lost is true if the files of a snapshot were given up on a full disk, and the disk has
-	// room again. No follower could get that snapshot, so another one is due.
-	lost := !stats.DiskFull && slices.ContainsFunc(g.store.Checkpoints(), func(c bitcask.CheckpointInfo) bool { return c.Emptied })
 	pinning := !stats.DiskFull && stats.PinnedBytes > max(limits.SnapshotBytes/16, stats.LiveBytes/4)
 	s := g.instance()
 	trailing := trailingBytes(limits, &stats, func() vitals.Use { return g.cfg.Host.Space(g.cfg.Dir) })
@@ -47,7 +43,6 @@ func (t *snapshotter) look() {
 	switch {
 	case s == nil || time.Now().Before(t.notBefore):
 		return
-	case lost:
 	case s.raft.AppliedIndex() < g.AppliedIndex(): // after a restart, raft still has to apply a part of the log
 		return
 	case stats.DiskFull:
@@ -55,7 +50,7 @@ func (t *snapshotter) look() {
 	case stats.LogBytes < due && !pinning && !shrunk:
 		return
 	}
-	taken, err := s.snapshots.Take(lost || pinning || shrunk)
+	taken, err := s.snapshots.Take(pinning || shrunk)
 	if err != nil {
 		t.notBefore = time.Now().Add(snapshotRetry)
 		g.log.Info("no snapshot yet: taking one has failed, so the log grows until the next try", "log_bytes", stats.LogBytes, "error", err)
