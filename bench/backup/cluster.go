@@ -38,13 +38,12 @@ type cluster struct {
 }
 
 func startCluster(ctx context.Context, o options, dir string) (*cluster, error) {
-	single := o.bucket || o.disaster
-	nodes, err := testbed.Start(ctx, testbed.Options{Bin: o.Bin, Dir: dir, Port: o.port, Single: single})
+	nodes, err := testbed.Start(ctx, testbed.Options{Bin: o.Bin, Dir: dir, Port: o.port, Single: o.single})
 	if err != nil {
 		return nil, err
 	}
 	c := &cluster{Cluster: nodes, bin: o.Bin, dir: dir, source: nodes.Leader, distinct: o.bucket}
-	if !single {
+	if !o.single {
 		c.source = c.Followers()[0]
 	}
 	c.sdk, err = client.New(client.Options{Addrs: c.Addrs(), Timeout: time.Minute})

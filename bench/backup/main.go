@@ -28,6 +28,8 @@ type options struct {
 	program.Subject
 	mib, port, rounds      int
 	heal, bucket, disaster bool
+	single                 bool // one node instead of three
+	before                 string
 }
 
 func main() { os.Exit(program.Run(os.Args[1:], os.Stdout, os.Stderr, parse, measure)) }
@@ -38,12 +40,14 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 	f.IntVar(&o.port, "port", 18379, "RESP port of the first node")
 	f.IntVar(&o.rounds, "rounds", 1, "how often each backup runs")
 	f.BoolVar(&o.heal, "heal", false, "measure a node that heals, beside a new node that joins")
+	f.StringVar(&o.before, "before", "", "with -heal: the program of an earlier release, to compare what a new node gets")
 	f.BoolVar(&o.bucket, "bucket", false, "measure an encrypted bucket, beside a directory")
 	f.BoolVar(&o.disaster, "disaster", false, "time a restore and a search in a long log, in a distant bucket")
 	if err = f.Parse(args); err == nil && (o.mib < 1 || o.rounds < 1 || f.NArg() > 0) {
 		err = errors.New("-mib and -rounds must be positive, and there are no other arguments")
 		fmt.Fprintln(stderr, err)
 	}
+	o.single = o.bucket || o.disaster
 	return o, err
 }
 
@@ -76,6 +80,14 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 	text, err := compare(ctx, c, o, host.String())
 	if err != nil {
 		return err
+	}
+	if o.heal && o.before != "" {
+		c.Close()
+		more, err := compareSnapshots(ctx, o, dir)
+		if err != nil {
+			return err
+		}
+		text += more
 	}
 	return o.Report(stdout, text)
 }

@@ -38,7 +38,9 @@ type options struct {
 	out    string // result file
 	keys   int    // in each store, when stores are compared
 	rounds int
-	length time.Duration // of a timed phase
+	// release is the earlier one that the engine is compared with, if any.
+	release string
+	length  time.Duration // of a timed phase
 }
 
 func main() {
@@ -60,6 +62,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs.StringVar(&o.out, "out", "results/embedded.md", "result file")
 	fs.IntVar(&o.keys, "keys", 1_000_000, "keys in each store")
 	fs.IntVar(&o.rounds, "rounds", 1, "rounds; the median counts, or the higher figure of two rounds")
+	fs.StringVar(&o.release, "release", "", "an earlier release whose puts and gets are compared, such as 0.11")
 	seconds := fs.Float64("seconds", 2, "length of a timed phase")
 	if err := fs.Parse(args); err != nil {
 		return o, err
@@ -92,6 +95,15 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 				n+1, e.name, f.PutPerSecond, f.GetPerSecond, f.Get2PerSecond, f.SyncedPerSecond, f.RawPerSecond, f.Synced64PerSecond, f.MemoryPerKey, f.OpenSeconds)
 		}
 	}
+	updates, err := compareUpdates(work, o)
+	if err != nil {
+		return err
+	}
+	release, err := compareRelease(ctx, work, o)
+	if err != nil {
+		return err
+	}
+	r.more = updates + release
 	if err := r.write(); err != nil {
 		return fmt.Errorf("write the result: %w", err)
 	}

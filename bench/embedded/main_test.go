@@ -33,6 +33,9 @@ func TestEveryEngineIsMeasured(t *testing.T) {
 			t.Errorf("%s has %d rows, should have one in each of two tables\n%s", e.name, n, text)
 		}
 	}
+	if !regexp.MustCompile(`\n\| 64( \| [1-9]\d*){3} \|`).Match(text) {
+		t.Errorf("the transactions are missing\n%s", text)
+	}
 	if left, _ := filepath.Glob(filepath.Join(dir, "tmp-*")); len(left) > 0 {
 		t.Errorf("left behind: %v", left)
 	}

@@ -17,6 +17,7 @@ type report struct {
 	options options
 	machine machine.Machine
 	rounds  map[string][]figures // by engine
+	more    string               // further sections
 }
 
 // each returns the figures that are compared, except for Lost.
@@ -87,7 +88,7 @@ func (r *report) markdown() string {
 	fmt.Fprintf(&b, "- pogreb v0.10.2, pebble v2.1.7 and rosedb v2.4.0 have their defaults. Each store has %d keys; %s.\n", r.options.keys, runtime.Version())
 	r.ratios(&b)
 	r.table(&b)
-	return b.String()
+	return b.String() + r.more
 }
 
 // ratios writes each of our rates beside that of the fastest other store, and beside its floor.

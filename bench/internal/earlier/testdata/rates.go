@@ -1,4 +1,5 @@
-// Command embedded prints how many warm gets the engine does in a second of processor time.
+// Command rates prints how many puts, puts with MapWrites, and warm gets the engine does in a second
+// of processor time.
 package main
 
 import (
@@ -13,23 +14,36 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 )
 
+const keys, gets = 500_000, 2_000_000
+
 func main() {
-	const keys, gets = 500_000, 2_000_000
-	store, err := bitcask.Open(os.Args[1], &bitcask.Options{Durability: bitcask.Never, Logger: slog.New(slog.DiscardHandler)})
-	check(err)
+	store, mappedPuts := fill(true)
+	check(store.Close())
+	store, puts := fill(false)
 	key, value := make([]byte, 16), make([]byte, 100)
-	for i := store.Len(); i < keys; i++ {
-		binary.BigEndian.PutUint64(key, uint64(i))
-		check(store.Put(key, value))
-	}
 	before := processorSeconds()
 	for range gets {
+		var err error
 		binary.BigEndian.PutUint64(key, rand.Uint64N(keys))
 		value, err = store.GetInto(key, value[:0])
 		check(err)
 	}
-	fmt.Println(gets / (processorSeconds() - before))
+	fmt.Println(puts, mappedPuts, gets/(processorSeconds()-before))
 	check(store.Close())
+}
+
+// fill returns a new store with all keys, and the rate of the puts.
+func fill(mapped bool) (*bitcask.Store, float64) {
+	check(os.RemoveAll(os.Args[1]))
+	store, err := bitcask.Open(os.Args[1], &bitcask.Options{Durability: bitcask.Never, MapWrites: mapped, Logger: slog.New(slog.DiscardHandler)})
+	check(err)
+	key, value := make([]byte, 16), make([]byte, 100)
+	before := processorSeconds()
+	for i := range uint64(keys) {
+		binary.BigEndian.PutUint64(key, i)
+		check(store.Put(key, value))
+	}
+	return store, keys / (processorSeconds() - before)
 }
 
 func processorSeconds() float64 {

@@ -1,0 +1,124 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/bbolt"
+
+	"github.com/raftcask/raftcask/bench/internal/earlier"
+	"github.com/raftcask/raftcask/bench/internal/program"
+	"github.com/raftcask/raftcask/bitcask"
+)
+
+// updatedKeys is how many keys the transactions share.
+const updatedKeys = 1000
+
+// updater reads a key and writes it again, in a synced transaction.
+type updater func(key, value []byte) error
+
+// compareUpdates returns the section of the report on transactions.
+func compareUpdates(work string, o options) (text string, err error) {
+	ours, err := bitcask.Open(filepath.Join(work, "updates"), &bitcask.Options{Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		return "", err
+	}
+	defer func() { err = errors.Join(err, ours.Close()) }()
+	bolt, err := bbolt.Open(filepath.Join(work, "bolt"), 0o600, nil)
+	if err != nil {
+		return "", err
+	}
+	defer func() { err = errors.Join(err, bolt.Close()) }()
+	inBolt := func(run func(func(*bbolt.Tx) error) error) updater {
+		return func(key, value []byte) error {
+			return run(func(tx *bbolt.Tx) error {
+				bucket, err := tx.CreateBucketIfNotExists([]byte("keys"))
+				if err != nil {
+					return err
+				}
+				_ = bucket.Get(key)
+				return bucket.Put(key, value)
+			})
+		}
+	}
+	updaters := []updater{
+		func(key, value []byte) error {
+			return ours.Update(func(tx *bitcask.Tx) error {
+				if _, err := tx.Get(key); err != nil && !errors.Is(err, bitcask.ErrNotFound) {
+					return err
+				}
+				return tx.Put(key, value)
+			})
+		},
+		inBolt(bolt.Update), inBolt(bolt.Batch),
+	}
+
+	var b strings.Builder
+	fmt.Fprintf(&b, "\nSynced transactions that read and write one of %d keys, beside bbolt v1.4.3 with its defaults. Its `Batch` waits 10 ms for others to share a sync.\n\n", updatedKeys)
+	b.WriteString("| goroutines | raftcask's `Update`/s | bbolt's `Update`/s | bbolt's `Batch`/s | raftcask, × bbolt's `Update` |\n|---|---:|---:|---:|---:|\n")
+	for _, goroutines := range []int{1, syncWriters} {
+		rates := make([][]float64, len(updaters))
+		for turn := range o.rounds * len(updaters) {
+			i := turn % len(updaters)
+			perSecond, err := updaters[i].rate(goroutines, o.length)
+			if err != nil {
+				return "", err
+			}
+			rates[i] = append(rates[i], perSecond)
+		}
+		middle := func(i int) float64 { return slices.Sorted(slices.Values(rates[i]))[o.rounds/2] }
+		ratio, target := middle(0)/middle(1), ""
+		if goroutines > 1 {
+			target = fmt.Sprintf(" (target 5: %s)", program.Verdict(ratio >= 5))
+		}
+		fmt.Fprintf(&b, "| %d | %.0f | %.0f | %.0f | **%.2f**%s |\n", goroutines, middle(0), middle(1), middle(2), ratio, target)
+	}
+	return b.String(), nil
+}
+
+func (update updater) rate(goroutines int, length time.Duration) (float64, error) {
+	var done atomic.Int64
+	var all sync.WaitGroup
+	errs, began := make([]error, goroutines), time.Now()
+	for g := range goroutines {
+		all.Go(func() {
+			for errs[g] == nil && time.Since(began) < length {
+				n := int(done.Add(1))
+				errs[g] = update(keyOf(nil, n%updatedKeys), valueOf(n))
+			}
+		})
+	}
+	all.Wait()
+	return rate(int(done.Load()), began), cmp.Or(errs...)
+}
+
+// compareRelease returns the section of the report on an earlier release.
+func compareRelease(ctx context.Context, work string, o options) (string, error) {
+	if o.release == "" {
+		return "", nil
+	}
+	const rounds = 9
+	now, before, err := earlier.Compare(ctx, o.release, work, rounds)
+	if err != nil {
+		return "", err
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "\nBeside release %s: calls of one goroutine in a second of processor time, without syncs, as the median of %d rounds in turns.\n\n", o.release, rounds)
+	b.WriteString("| | now | before | ratio (target 0.97) |\n|---|---:|---:|---:|\n")
+	row := func(what string, now, before float64) {
+		fmt.Fprintf(&b, "| %s | %.0f | %.0f | **%.2f**: %s |\n", what, now, before, now/before, program.Verdict(now/before >= 0.97))
+	}
+	row("puts", now.Puts, before.Puts)
+	row("puts, `MapWrites`", now.MappedPuts, before.MappedPuts)
+	row("gets", now.Gets, before.Gets)
+	return b.String(), nil
+}
