@@ -24,6 +24,8 @@ import (
 // The old keydir is freed before the new one is loaded, so that memory need not hold both. Reads of
 // keys wait meanwhile (see Adopting). If the files that it has just read cannot be read then, the
 // store is poisoned with ErrCorrupt, and reads fail as in a closed store.
+//
+// Only for Raft and the nodes of a cluster.
 func (s *Store) Adopt(st *Staging, as CheckpointInfo) error {
 	if st.segments == nil {
 		return errors.New("bitcask: adopt: the received checkpoint was deleted")

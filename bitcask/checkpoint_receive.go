@@ -23,6 +23,8 @@ type Staging struct {
 // Receive reads the stream of a checkpoint up to its end, and checks every frame. As soon as the
 // header has arrived, Receive calls accept with what the sender saved with the checkpoint. An error
 // from accept ends Receive. The store stays as it is until Adopt.
+//
+// Only for Raft and the nodes of a cluster.
 func (s *Store) Receive(r io.Reader, accept func(info []byte) error) (*Staging, error) {
 	if err := s.health.writable(); err != nil {
 		return nil, err

@@ -12,15 +12,17 @@
 //
 //   - [Open] and [Store.Close] begin and end the use of a directory.
 //   - [Store.Put], [Store.PutWithTTL] and [Store.Delete] change one key.
-//   - [Store.Write] changes several keys, all or none.
 //   - [Store.Get] reads a value, and [Store.GetInto] does so without allocating.
+//   - [Store.Update] reads and changes several keys in a transaction: all or none.
+//   - [Store.View] reads several keys as they were at one moment.
 //   - [Store.Scan] visits the keys with a prefix, and [Store.Range] does so in order.
 //   - [Store.Sync] makes writes durable if [Options.Durability] does not.
 //   - [Store.Merge] frees the space of old values now, instead of in the background.
 //   - [Store.Backup] copies a store that is in use.
 //
-// Most other methods of [Store] serve a consensus protocol, and an application can ignore them.
-// Importing the package registers nothing globally.
+// Most other methods of [Store] are only for Raft, and their comments say so. So are the types
+// Batch, Change, Checkpoint, Entry, Moment, Pin, Staging and Transfer. Importing the package
+// registers nothing globally.
 //
 // By default a write is on disk when the call returns. Concurrent writers share one fdatasync. Keys
 // have 1 to 65,535 bytes. All of them are in memory, outside the garbage-collected heap. Each takes

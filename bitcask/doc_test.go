@@ -4,9 +4,11 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"path/filepath"
 	"reflect"
 	"regexp"
+	"strings"
 	"testing"
 )
 
@@ -39,6 +41,35 @@ func TestGoDocShowsTheFieldsOfEachType(t *testing.T) {
 					t.Errorf("the comment of %s lacks the field %s", spec.Name, field.Name)
 				}
 			}
+		}
+	}
+}
+
+func TestGoDocSaysWhichMethodsAreOnlyForRaft(t *testing.T) {
+	names, err := filepath.Glob("*.go")
+	must(t, err)
+	var listed string
+	comments := map[string]string{}
+	for _, name := range names {
+		if strings.HasSuffix(name, "_test.go") || name == "simulation.go" {
+			continue
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ParseComments)
+		must(t, err)
+		for _, decl := range file.Decls {
+			if d, ok := decl.(*ast.GenDecl); ok && strings.HasPrefix(d.Doc.Text(), "Store is ") {
+				listed = d.Doc.Text()
+			}
+			if f, ok := decl.(*ast.FuncDecl); ok && f.Recv != nil && f.Name.IsExported() && types.ExprString(f.Recv.List[0].Type) == "*Store" {
+				comments[f.Name.Name] = f.Doc.Text()
+			}
+		}
+	}
+	for method := range reflect.TypeFor[*Store]().Methods() {
+		comment, declared := comments[method.Name]
+		forApplications := regexp.MustCompile(`\b` + method.Name + `\b`).MatchString(listed)
+		if declared && forApplications == strings.Contains(comment, "Only for Raft") {
+			t.Errorf("either list %s in the comment of Store, or say that it is only for Raft", method.Name)
 		}
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"log"
 	"os"
 	"path/filepath"
+	"strconv"
+	"sync"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
@@ -123,18 +125,68 @@ func ExampleStore_PutWithTTL() {
 	// after 1h1m0s: "", bitcask: not found
 }
 
-func ExampleStore_Write() {
+func ExampleStore_Update() {
 	db, done := openTemp(nil)
 	defer done()
 	check(db.Put([]byte("todo:1"), []byte("call ada")))
 
-	var batch bitcask.Batch
-	check(batch.Delete([]byte("todo:1")))
-	check(batch.Put([]byte("done:1"), []byte("call ada"), 0)) // 0: it never expires
-	check(db.Write(&batch))                                   // both changes, or neither
-
+	finish := func() error {
+		return db.Update(func(tx *bitcask.Tx) error {
+			task, err := tx.Get([]byte("todo:1"))
+			if err != nil {
+				return err // nothing is changed
+			}
+			if err := tx.Delete([]byte("todo:1")); err != nil {
+				return err
+			}
+			return tx.PutWithTTL([]byte("done:1"), task, 24*time.Hour)
+		})
+	}
+	fmt.Println(finish())
+	fmt.Println(finish())
 	check(db.Scan(nil, printPair))
-	// Output: done:1=call ada
+	// Output:
+	// <nil>
+	// bitcask: not found
+	// done:1=call ada
+}
+
+// Concurrent transactions never conflict, so none has to be tried again.
+func ExampleStore_Update_counter() {
+	db, done := openTemp(nil)
+	defer done()
+
+	var all sync.WaitGroup
+	for range 100 {
+		all.Go(func() {
+			check(db.Update(func(tx *bitcask.Tx) error {
+				value, err := tx.Get([]byte("visits"))
+				if err != nil && !errors.Is(err, bitcask.ErrNotFound) {
+					return err
+				}
+				visits, _ := strconv.Atoi(string(value)) // 0 for a missing key
+				return tx.Put([]byte("visits"), []byte(strconv.Itoa(visits+1)))
+			}))
+		})
+	}
+	all.Wait()
+	check(db.Scan(nil, printPair))
+	// Output: visits=100
+}
+
+func ExampleStore_View() {
+	db, done := openTemp(nil)
+	defer done()
+	check(db.Put([]byte("user:1"), []byte("ada")))
+	check(db.Put([]byte("user:2"), []byte("bob")))
+
+	check(db.View(func(tx *bitcask.Tx) error {
+		check(db.Delete([]byte("user:1"))) // writers go on, and the View does not see it
+		return tx.Scan([]byte("user:"), printPair)
+	}))
+	// Output:
+	// user:1=ada
+	// user:2=bob
 }
 
 func ExampleBatch_Reset() {

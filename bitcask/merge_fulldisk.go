@@ -95,6 +95,8 @@ func (m *merges) emptiest(minDeadPercent int64) (found *segment) {
 
 // LogHoldsRoom reports whether a merge could make room on a full disk, if a replica's log did not
 // need the segment any more. See ForgetBefore.
+//
+// Only for Raft and the nodes of a cluster.
 func (s *Store) LogHoldsRoom() bool { return !s.opts.Merge.Disabled && len(s.merges.heldByLog()) > 0 }
 
 // heldByLog returns the segments of a replica's log that are worth a merge on a full disk.

@@ -187,6 +187,8 @@ func checkCollectionsIn(dir string, opts Options) (problems []string, err error)
 // of their nodes must fit its parent, and belong to exactly one collection or to the trash. Only
 // Salvage should leave problems. It returns the first hundred, and the number of the others. The
 // check needs about 200 bytes of memory for each node.
+//
+// Only for Raft and the nodes of a cluster.
 func (s *Store) CheckCollections() (problems []string, err error) {
 	sc, err := s.beginScan()
 	if err != nil {

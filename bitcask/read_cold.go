@@ -25,9 +25,13 @@ type Waiter interface{ Pause() }
 
 // Cold reports whether a read waits for the disk now, or reads have lately waited for more than a
 // tenth of the time. Only then is Fetch worth its lookup.
+//
+// Only for Raft and the nodes of a cluster.
 func (s *Store) Cold() bool { return s.visible.cache.Cold() }
 
 // ReadCached is Read, but returns only the Item and ErrNotCached if the page cache lacks the value.
+//
+// Only for Raft and the nodes of a cluster.
 func (s *Store) ReadCached(key []byte, maxBytes int) ([]byte, Item, error) {
 	l := s.visible.readers.enter()
 	defer l.leave()
@@ -48,9 +52,13 @@ func (s *Store) ReadCached(key []byte, maxBytes int) ([]byte, Item, error) {
 
 // Fetch lets the disk begin to read the value of a key, unless it is cached or missing. Call it for
 // many keys before you get them, and the disk reads them at the same time.
+//
+// Only for Raft and the nodes of a cluster.
 func (s *Store) Fetch(key []byte) (cached bool) { return s.withRecord(key, (*disk.PageCache).Fetch) }
 
 // FetchAll is Fetch for several keys. Values that lie next to each other take one read together.
+//
+// Only for Raft and the nodes of a cluster.
 func (s *Store) FetchAll(keys [][]byte) {
 	l := s.visible.readers.enter()
 	defer l.leave()
@@ -64,10 +72,14 @@ func (s *Store) FetchAll(keys [][]byte) {
 }
 
 // Cached reports whether a get of key needs no disk. It returns false if the system cannot tell.
+//
+// Only for Raft and the nodes of a cluster.
 func (s *Store) Cached(key []byte) bool { return s.withRecord(key, (*disk.PageCache).SurelyHas) }
 
 // Preload reads the values of keys into the page cache, all at the same time, and waits for them.
 // It checks nothing, and leaves errors to the gets that follow.
+//
+// Only for Raft and the nodes of a cluster.
 func (s *Store) Preload(keys [][]byte) {
 	if len(keys) > 1 {
 		for _, key := range keys {

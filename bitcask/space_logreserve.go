@@ -139,6 +139,8 @@ const (
 
 // Fullness tells a leader which writes it may propose. It also lets writes resume when there is
 // room again.
+//
+// Only for Raft and the nodes of a cluster.
 func (s *Store) Fullness() Fullness {
 	if s.health.full.Load() {
 		if err := s.reserves.roomForWrites(); err == nil {
@@ -176,6 +178,8 @@ const (
 )
 
 // ReserveUse refines the last result of Fullness. It is at least ReserveLow if that was Full.
+//
+// Only for Raft and the nodes of a cluster.
 func (s *Store) ReserveUse() ReserveUse {
 	r := &s.reserves
 	if !s.health.full.Load() {

@@ -24,9 +24,11 @@ type Transfer struct {
 	plain *Checkpoint // nil if it is not
 }
 
-// BeginTransfer is for Raft. It captures everything that is committed now, for Receive in another
-// store. Writers and merges continue. The first call after Open reads the segments whose hints Open
-// has loaded. The caller must release the transfer.
+// BeginTransfer captures everything that is committed now, for Receive in another store. Writers and
+// merges continue. The first call after Open reads the segments whose hints Open has loaded. The
+// caller must release the transfer.
+//
+// Only for Raft and the nodes of a cluster.
 func (s *Store) BeginTransfer(ctx context.Context) (*Transfer, error) {
 	live, err := s.listLive(ctx)
 	if err == nil {

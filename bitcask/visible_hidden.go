@@ -14,6 +14,8 @@ type KeyCount struct {
 }
 
 // CountKeys counts the keys at one moment.
+//
+// Only for Raft and the nodes of a cluster.
 func (s *Store) CountKeys() (c KeyCount) {
 	s.visible.RLock()
 	defer s.visible.RUnlock()
@@ -45,6 +47,8 @@ func (v *liveData) countKeysLocked() (count KeyCount) {
 }
 
 // Census counts the keys of each database, and the parts of collections, at one moment.
+//
+// Only for Raft and the nodes of a cluster.
 func (s *Store) Census() keyspace.Census {
 	s.visible.RLock()
 	defer s.visible.RUnlock()

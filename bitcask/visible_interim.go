@@ -26,6 +26,8 @@ var describingKeys = slices.Concat(keyspace.Settings, [][]byte{keyspace.EtcdStat
 
 // Adopting reports whether Adopt is at work. Reads of keys may have to wait then, except for the
 // settings of a node's cluster. Stats, Len and the other counts do not wait.
+//
+// Only for Raft and the nodes of a cluster.
 func (s *Store) Adopting() bool { return s.visible.replacing.Load() }
 
 func (v *liveData) newInterimLocked() *interim {

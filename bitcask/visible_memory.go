@@ -4,6 +4,8 @@ package bitcask
 // their order, without garbage. It takes a look at each shard of the keydir.
 //
 // While the store is still sorting its keys, the order is left out, and exact is false.
+//
+// Only for Raft and the nodes of a cluster.
 func (s *Store) IndexBytes() (bytes int64, exact bool) {
 	s.visible.RLock()
 	defer s.visible.RUnlock()

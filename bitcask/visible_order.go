@@ -162,6 +162,8 @@ func sourceOf(keys *keydir.Keydir) order.Source {
 }
 
 // InOrder reports whether Walk and ExpiredKeys work now.
+//
+// Only for Raft and the nodes of a cluster.
 func (s *Store) InOrder() bool {
 	s.visible.RLock()
 	defer s.visible.RUnlock()
@@ -179,12 +181,16 @@ type Step struct {
 // are included, nodes of collections and flushed keys are not. Commits wait meanwhile, so visit
 // must be quick and must end the walk soon. It must not call the store, or keep the key. The caller
 // must close the read snapshot.
+//
+// Only for Raft and the nodes of a cluster.
 func (s *Store) Walk(from []byte, visit func(key []byte, it Item) Step) (*Moment, error) {
 	return s.walk(func(o *orders) *order.Set { return &o.keys }, from, visit)
 }
 
 // WalkQueues is Walk for the keys of lists, sorted sets and streams. It takes no time for the other
 // keys, so it finds a few queues among millions of strings at once.
+//
+// Only for Raft and the nodes of a cluster.
 func (s *Store) WalkQueues(from []byte, visit func(key []byte, it Item) Step) (*Moment, error) {
 	return s.walk(func(o *orders) *order.Set { return &o.queues }, from, visit)
 }
@@ -360,11 +366,15 @@ func (s *Store) eachStringOf(m *Moment, fn func(key, value []byte) error) error 
 // ExpiredKeys returns the keys that have expired at a time, the earliest first. It stops at limit
 // keys, or when they have a MiB together. It takes time only for the keys that it finds. It
 // leaves out the timers of a node's leases.
+//
+// Only for Raft and the nodes of a cluster.
 func (s *Store) ExpiredKeys(now int64, limit int) (keys [][]byte, err error) {
 	return s.visible.expiredIn(func(o *orders) *order.Set { return &o.expiries }, now, limit)
 }
 
 // ExpiredTimers is ExpiredKeys for the timers of a node's leases.
+//
+// Only for Raft and the nodes of a cluster.
 func (s *Store) ExpiredTimers(now int64, limit int) (keys [][]byte, err error) {
 	return s.visible.expiredIn(func(o *orders) *order.Set { return &o.timers }, now, limit)
 }
