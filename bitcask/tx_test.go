@@ -379,7 +379,8 @@ func TestTimeInTheWrongUnitDoesNotDestroyAValue(t *testing.T) {
 	}
 	for _, times := range [][2]int64{
 		{0, 3600}, {0, time.Hour.Milliseconds()}, {0, int64(30 * time.Second)}, {0, int64(20 * time.Minute)}, {0, now.Add(time.Hour).Unix()},
-		{now.UnixNano(), 0}, {now.UnixMicro(), 0},
+		{0, int64(1750 * time.Second)}, {0, time.Time{}.UnixMilli()}, {0, -1},
+		{now.UnixNano(), 0}, {now.UnixMicro(), 0}, {now.Add(24 * time.Hour).UnixMilli(), 0},
 	} {
 		if err := write(times[0], times[1]); err == nil {
 			t.Fatalf("the times %v were accepted", times)

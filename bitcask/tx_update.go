@@ -48,7 +48,8 @@ const (
 //
 // Inside fn, use tx. The store's own reads work there, but do not see the writes of tx. Its Put,
 // Delete, Write, Update, Merge and Close return ErrInsideUpdate after a second. Don't wait in fn for
-// another goroutine that calls these: both would wait for ever, and only the log would say so.
+// another goroutine that calls these: both would wait for ever, and only the log would say so. Calls
+// of another store work, but get the same error if they wait for one of its functions for a second.
 //
 // A transaction may write 80 MiB, with 20 bytes for each write. A replicated store returns
 // ErrReplicated.

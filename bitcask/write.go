@@ -217,7 +217,7 @@ func (b *Batch) Detach() []byte {
 // ms since 1970: 0 for never, and 1 for long ago. Put copies key and value.
 func (b *Batch) Put(key, value []byte, expireAt int64) error {
 	err := b.PutKind(key, value, expireAt, keyspace.String)
-	if err == nil && expireAt > 1 && (b.soonest == 0 || expireAt < b.soonest) {
+	if err == nil && expireAt != 0 && expireAt != 1 && (b.soonest == 0 || expireAt < b.soonest) {
 		b.soonest = expireAt
 	}
 	return err

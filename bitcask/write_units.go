@@ -12,20 +12,17 @@ import (
 
 const unitAdvice = "a time.Duration counts nanoseconds, so write a minute as time.Minute, not as 60"
 
-// year3000 is in ms since 1970. The present in µs or ns is beyond it.
-const year3000 = 32_503_680_000_000
-
 // checkTimes refuses a batch whose times cannot be meant as ms since 1970.
 func (s *Store) checkTimes(b *Batch) error {
-	if at := disk.LeaderTime(b.buf); at > year3000 {
-		return fmt.Errorf("bitcask: the batch was reset to the time %d, which would make every key with a time to live expire: call Reset(0, 0); nothing was applied", at)
+	if at := disk.LeaderTime(b.buf); at != 0 && at > s.Now()+time.Minute.Milliseconds() {
+		return fmt.Errorf("bitcask: the batch was reset to the time %d, which is in the future, and would make keys expire early: call Reset(0, 0); nothing was applied", at)
 	}
 	if b.soonest == 0 {
 		return nil
 	}
 	// Seconds since 1970 and short durations are far in the past. A longer time.Duration may be less so.
-	if now := s.Now(); b.soonest < now/2 || (b.soonest <= now && b.soonest%int64(time.Minute) == 0) {
-		return fmt.Errorf("bitcask: expireAt %d is long past, and looks like a duration or like seconds: pass time.Now().Add(ttl).UnixMilli(), or use PutWithTTL; nothing was applied", b.soonest)
+	if now := s.Now(); b.soonest < now/2 || (b.soonest <= now && b.soonest%int64(time.Second) == 0) {
+		return fmt.Errorf("bitcask: expireAt %d is long past, and looks like a duration or like seconds: pass time.Now().Add(ttl).UnixMilli(), or 0 for never; nothing was applied", b.soonest)
 	}
 	return nil
 }
