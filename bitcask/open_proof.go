@@ -40,19 +40,25 @@ func (s *Store) scanAndProve(seg *segment, fn func(f *disk.Frame, p *disk.Entry)
 
 // proveHints proves all hints that are still unproven. After an error, the next call need not
 // repeat what is done.
+//
+// The hint of a damaged segment cannot be proved, and is trusted. No receiver would accept that
+// segment as it is, whereas a merged transfer succeeds if the damage is in a dead record.
 func (s *Store) proveHints(ctx context.Context) error {
-	budget := newPace(s.merges.hintRate)
+	told := false
 	for _, seg := range disk.ByID(s.visible.liveSegments()) {
+		if seg.unproven.Load() != nil && !seg.leftOut() && seg.acquireIfOpen() {
+			if !told {
+				s.logger.Info("checking the hints before the first snapshot since the start: this reads the older segments once", "dir", s.path)
+				told = true
+			}
+			err := seg.leaveOut(s.scanAndProve(seg, func(*disk.Frame, *disk.Entry) error { return ctx.Err() }))
+			seg.release(s.fs, s.path)
+			if err != nil && !isLeftOut(err) {
+				return err
+			}
+		}
 		if wrong := seg.wrongHint.Load(); wrong != nil {
 			return wrong.Err()
-		}
-		if seg.unproven.Load() == nil || !seg.acquireIfOpen() {
-			continue
-		}
-		err := s.scanAndProve(seg, func(f *disk.Frame, _ *disk.Entry) error { return budget.spend(ctx, f.Size()) })
-		seg.release(s.fs, s.path)
-		if err != nil {
-			return seg.leaveOut(err)
 		}
 	}
 	return nil

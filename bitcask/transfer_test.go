@@ -359,6 +359,22 @@ func TestTransferReportsDamageInLiveRecordsOnly(t *testing.T) {
 	}
 }
 
+func TestDamageInADeadRecordKeepsNoNodeFromCatchingUpAfterARestart(t *testing.T) {
+	o := replicatedOptions(simdisk.NewMem())
+	s := mustOpen(t, o)
+	for i := range uint64(100) {
+		commit(t, s, dataEntry(i+1, 1, 1, fmt.Sprint("key", i%50), fmt.Sprintf("value%03d", i)))
+	}
+	must(t, s.merges.buildHints(context.Background()))
+	want, seg := digestOf(t, s), disk.ByID(s.visible.liveSegments())[0]
+	_, err := seg.File.WriteAt([]byte("X"), int64(bytes.Index(readWhole(t, s.fs, seg.Name), []byte("value003"))))
+	must(t, errors.Join(err, s.Close()))
+	s = mustOpen(t, o)
+	if to, _ := adoptStream(t, bytesOf(t, beginTransfer(t, s))); digestOf(t, to) != want || len(s.Stats().Damage) != 1 {
+		t.Errorf("the receiver has %+v, want %+v; the sender lists %v", digestOf(t, to), want, s.Stats().Damage)
+	}
+}
+
 func TestStreamThatEndsHalfwayLeavesNothingBehind(t *testing.T) {
 	s, fs := mustOpen(t, replicatedOptions(simdisk.NewMem())), simdisk.NewMem()
 	fillReplicated(t, s, 100, 0)
