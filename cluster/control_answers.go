@@ -245,10 +245,10 @@ func (req compareRequest) answer(_ context.Context, n *Node, _ string, a *compar
 	})
 }
 
-func (req logRequest) answer(ctx context.Context, n *Node, from string, a *logAnswer) error {
+func (req logRequest) answer(_ context.Context, n *Node, from string, a *logAnswer) error {
 	return n.answerLocally(&a.answerHead, func() (err error) {
 		if req.Piece != nil {
-			a.Piece, err = n.exports.read(ctx, n, from, *req.Piece)
+			a.Piece, err = n.exports.read(n, from, *req.Piece)
 			return err
 		}
 		a.Impaired, a.Disk, a.Log = n.group.impaired(), n.diskState(), n.group.reportLog()

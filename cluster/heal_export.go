@@ -30,6 +30,8 @@ const (
 	// pieceTime ends a piece that is not full. A merged snapshot comes slowly where little of a slow
 	// disk is alive.
 	pieceTime = time.Second
+	// prepareWait is how long a request waits for a new export. After that, the voter asks again.
+	prepareWait = 5 * time.Second
 )
 
 // pieceArgs asks for a piece of an export.
@@ -53,50 +55,82 @@ type logExports struct {
 }
 
 type logExport struct {
-	io.ReadCloser
-	snapshot *outgoingSnapshot // nil for entries
-	next     pieceArgs
-	used     time.Time
+	next pieceArgs
+
+	// A goroutine prepares the export, because that can take longer than any request for a piece.
+	// It sets the other fields before it closes prepared.
+	prepared chan struct{}
+	exported
+	err  error
+	used time.Time
 }
 
-// read returns the next piece for a voter.
-func (x *logExports) read(ctx context.Context, n *Node, voter string, args pieceArgs) (*logPiece, error) {
-	g := n.group
-	if voters, _ := votersOf(g.servers(), ""); !slices.Contains(voters, voter) {
+// exported is the contents of an export.
+type exported struct {
+	io.ReadCloser
+	snapshot *outgoingSnapshot // nil for entries
+}
+
+func (e *logExport) isPrepared() bool {
+	select {
+	case <-e.prepared:
+		return true
+	default:
+		return false
+	}
+}
+
+var errPreparing = errors.New("it is still preparing the copy")
+
+// read returns the next piece for a voter. The caller holds n.serving.
+func (x *logExports) read(n *Node, voter string, args pieceArgs) (*logPiece, error) {
+	if voters, _ := votersOf(n.group.servers(), ""); !slices.Contains(voters, voter) {
 		return nil, errors.New("only a voter gets the log")
 	}
-	var begun *logExport
-	if args.Offset == 0 { // without the lock: a snapshot can take long to prepare
-		ctx, cancel := context.WithTimeout(ctx, pieceTimeout) // what it has proved by then stays proved
-		defer cancel()
-		go every(ctx, pieceTime, func() {
-			if n.closed.Load() { // Close waits for this answer
-				cancel()
-			}
-		})
-		var err error
-		if begun, err = g.exportLog(ctx, voter, args); err != nil {
-			return nil, err
+	if args.Offset == 0 {
+		select {
+		case <-x.begin(n, voter, args).prepared:
+		case <-time.After(prepareWait):
+			return nil, errPreparing
 		}
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if begun != nil {
-		x.closeLocked(voter, errors.New("the node has begun again"))
-		if x.open == nil {
-			x.open = map[string]*logExport{}
-		}
-		x.open[voter] = begun
-	}
 	export := x.open[voter]
-	if export == nil || export.next != args {
+	if export == nil || export.next != args || !export.isPrepared() {
 		return nil, errors.New("the copy was interrupted")
+	}
+	if export.err != nil {
+		x.closeLocked(voter, export.err)
+		return nil, export.err
 	}
 	piece, err := export.readPiece()
 	if piece.Last || err != nil {
 		x.closeLocked(voter, err)
 	}
 	return piece, err
+}
+
+// begin returns a voter's export. It prepares a new one, unless it is preparing one already, or has
+// just what the voter asks for.
+func (x *logExports) begin(n *Node, voter string, args pieceArgs) *logExport {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if export := x.open[voter]; export != nil && (export.next == args || !export.isPrepared()) {
+		return export
+	}
+	x.closeLocked(voter, errors.New("the node has begun again"))
+	export := &logExport{next: args, prepared: make(chan struct{})}
+	n.workers.Go(func() {
+		defer close(export.prepared)
+		export.exported, export.err = n.group.exportLog(n.ctx, voter, args)
+		export.used = time.Now()
+	})
+	if x.open == nil {
+		x.open = map[string]*logExport{}
+	}
+	x.open[voter] = export
+	return export
 }
 
 func (e *logExport) readPiece() (*logPiece, error) {
@@ -123,26 +157,28 @@ func (x *logExports) closeIdle(idle time.Duration) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for voter, export := range x.open {
-		if time.Since(export.used) >= idle {
+		if export.isPrepared() && time.Since(export.used) >= idle {
 			x.closeLocked(voter, errors.New("the node no longer asks for it"))
 		}
 	}
 }
 
-// closeLocked ends an export. failure is nil if all of it was read.
+// closeLocked ends an export that is prepared. failure is nil if all of it was read.
 func (x *logExports) closeLocked(voter string, failure error) {
 	if export := x.open[voter]; export != nil {
 		if export.snapshot != nil {
 			export.snapshot.ended(failure)
 		}
-		_ = export.Close() // it was only read
+		if export.err == nil {
+			_ = export.Close() // it was only read
+		}
 		delete(x.open, voter)
 	}
 }
 
-func (g *Group) exportLog(ctx context.Context, voter string, args pieceArgs) (*logExport, error) {
+func (g *Group) exportLog(ctx context.Context, voter string, args pieceArgs) (exported, error) {
 	if !g.logs.Holds(args.End.Index, args.End.Term) {
-		return nil, fmt.Errorf("its log no longer has %s", args.End)
+		return exported{}, fmt.Errorf("its log no longer has %s", args.End)
 	}
 	if first := g.store.FirstIndex(); first == 0 || args.From < first || (args.From == 1 && g.snapshotBeatsLog()) {
 		return g.exportSnapshot(ctx, voter, args)
@@ -152,27 +188,27 @@ func (g *Group) exportLog(ctx context.Context, voter string, args pieceArgs) (*l
 	for index := args.From; index <= last && size < pieceBytes; index++ {
 		entry := new(raft.Log)
 		if err := g.logs.GetLog(index, entry); err != nil {
-			return nil, fmt.Errorf("read entry %d: %w", index, err)
+			return exported{}, fmt.Errorf("read entry %d: %w", index, err)
 		}
 		entries = append(entries, entry)
 		size += len(entry.Data)
 	}
 	data, err := json.Marshal(entries)
-	return &logExport{ReadCloser: io.NopCloser(bytes.NewReader(data)), next: args}, err
+	return exported{ReadCloser: io.NopCloser(bytes.NewReader(data))}, err
 }
 
-func (g *Group) exportSnapshot(ctx context.Context, voter string, args pieceArgs) (*logExport, error) {
+func (g *Group) exportSnapshot(ctx context.Context, voter string, args pieceArgs) (exported, error) {
 	snapshots := fsm.NewSnapshotStore(g.logs.LogStore)
 	saved, err := snapshots.List()
 	if err != nil {
-		return nil, err
+		return exported{}, err
 	}
 	if len(saved) == 0 || saved[0].Index < args.From {
-		return nil, fmt.Errorf("neither its log nor its snapshot has entry %d", args.From)
+		return exported{}, fmt.Errorf("neither its log nor its snapshot has entry %d", args.From)
 	}
 	_, stream, err := snapshots.Open(saved[0].ID)
 	if err != nil {
-		return nil, err
+		return exported{}, err
 	}
 	out, err := g.prepareSnapshot(ctx, voter, "the cluster has no leader, and the node needs the newest data", stream)
 	if err == nil && out.meta.Index > args.End.Index {
@@ -180,7 +216,7 @@ func (g *Group) exportSnapshot(ctx context.Context, voter string, args pieceArgs
 		out.ended(err)
 	}
 	if err != nil {
-		return nil, errors.Join(err, stream.Close())
+		return exported{}, errors.Join(err, stream.Close())
 	}
-	return &logExport{ReadCloser: stream, snapshot: out, next: args}, nil
+	return exported{ReadCloser: stream, snapshot: out}, nil
 }

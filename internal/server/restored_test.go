@@ -1,9 +1,11 @@
 package server
 
 import (
+	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"regexp"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -191,6 +193,29 @@ func TestRestoredClusterServesTheNewestDataOfItsReplica(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A volume that was just restored can be very slow, and its node first checks its hints.
+func TestRestoredVoterGetsASnapshotThatTakesMinutesToPrepare(t *testing.T) {
+	t.Parallel()
+	withRack(t, 1, nil, func(r *rack) {
+		voter, replica := r.machines[0], r.addReplica(32<<10)
+		r.restoreBefore(func() { r.writePages(80) })
+		var delayed atomic.Int32
+		replica.hook = func(op simdisk.Op) *simdisk.Fault {
+			if op.Kind == simdisk.OpRead && bytes.Contains(debug.Stack(), []byte("BeginTransfer")) && delayed.Add(1) <= 2 {
+				time.Sleep(time.Minute)
+			}
+			return nil
+		}
+		r.start(voter, replica)
+		time.Sleep(2 * time.Minute)
+		r.awaitReady()
+		r.mustHave("order", "paid")
+		if log := r.log.String(); delayed.Load() < 2 || strings.Count(log, "checking the hints") != 1 {
+			t.Errorf("the snapshot has met %d slow reads:\n%s", delayed.Load(), log)
+		}
+	})
 }
 
 func TestRestoredVotersTakeTheDataOfAStandbyThatJoinedLater(t *testing.T) {
