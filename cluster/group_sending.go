@@ -92,8 +92,12 @@ func (s *raftInstance) whySnapshot(to string) string {
 	return "the node is new"
 }
 
-// replayedBytes of dead log are not worth a snapshot.
-const replayedBytes = mib
+const (
+	// replayedBytes of dead log are not worth a snapshot.
+	replayedBytes = mib
+	// bytesPerKey is about what a snapshot adds to a record: its version, and its entry in a hint.
+	bytesPerKey = 64
+)
 
 // snapshotBeatsLog reports whether a node without data should get a snapshot although the log is
 // complete, because much of that is dead. The log keeps its first entries meanwhile, as history for
@@ -103,7 +107,7 @@ const replayedBytes = mib
 // end after entry 1: raft goes on from there with a node that turns out to need none.
 func (g *Group) snapshotBeatsLog() bool {
 	stats := g.store.Stats()
-	if stats.LogBytes <= stats.LiveBytes+stats.LiveBytes/4+int64(threshold.Bytes(replayedBytes)) {
+	if stats.LogBytes <= stats.LiveBytes+stats.LiveBytes/4+int64(stats.Keys)*bytesPerKey+int64(threshold.Bytes(replayedBytes)) {
 		return false
 	}
 	if saved := g.store.Checkpoints(); len(saved) > 0 && saved[0].Index > 1 {

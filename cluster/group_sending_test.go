@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"testing"
@@ -39,4 +40,23 @@ func TestNewNodeDoesNotReplayALogThatIsMostlyDead(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestNewNodeGetsNoSnapshotThatIsLargerThanTheLog(t *testing.T) {
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		_, n := oneNode(t, nil)
+		for round, want := range []bool{false, false, false, true} {
+			for part := range 10 {
+				must(t, errors.Join(n.group.Propose(n.ctx, 1, 0, func(tx *Tx, _ int) {
+					for i := range 6000 {
+						_ = tx.Put(fmt.Appendf(nil, "key:%d:%010d", part, i), []byte("12345678"), 0) // they are counted below
+					}
+				})...))
+			}
+			if n.group.store.Len() < 60_000 || n.group.snapshotBeatsLog() != want {
+				t.Errorf("%d small values were written %d times, and a snapshot beats the log: %t", n.group.store.Len(), round+1, !want)
+			}
+		}
+	})
 }
