@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -70,6 +71,8 @@ func TestFourthNodeGetsMergedSegmentsAndLeadsWithEveryKey(t *testing.T) {
 	if err := db.Set(t.Context(), "early", []byte("1")); err != nil {
 		t.Fatal(err)
 	}
+	history := filepath.Join(c.Dir, "history")
+	startFollowing(t, history, c.AddrList(), 1)()
 	overwrite(t, db, 16, 8)
 	writers := harness.StartWriters(t, c, 2)
 	writers.WaitForProgress(t, 100)
@@ -105,6 +108,27 @@ func TestFourthNodeGetsMergedSegmentsAndLeadsWithEveryKey(t *testing.T) {
 	if first.Reset || string(first.Events[0].Value) != "1" {
 		t.Errorf("a watch from before the snapshot begins with %+v", first)
 	}
+	backup := harness.StartCLI(t, "backup", history, "--follow", "--addr", fourth.Resp)
+	harness.Eventually(t, time.Minute, "the backup has the missed writes", func() error {
+		if size := logBytesIn(history); size < 8<<20 {
+			return fmt.Errorf("its log has %d bytes", size)
+		}
+		return nil
+	})
+	_ = syscall.Kill(backup.PID(), syscall.SIGTERM) // Finish tells if it has ended before
+	if o, err := backup.Finish(time.Minute); err != nil || o.Code != 0 || strings.Contains(o.Stderr, "GAP") {
+		t.Errorf("a backup that knows only the new node: %v, %v", o, err)
+	}
+}
+
+func logBytesIn(history string) (size int64) {
+	logs, _ := filepath.Glob(filepath.Join(history, "log-*"))
+	for _, name := range logs {
+		if info, err := os.Stat(name); err == nil {
+			size += info.Size()
+		}
+	}
+	return size
 }
 
 func TestSnapshotOverASlowLinkSurvivesTheDeathOfItsSender(t *testing.T) {

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -50,6 +52,8 @@ type follower struct {
 	based   atomic.Uint64
 	start   uint64 // the entry after which this run has last begun the log; 0 if it has only gone on
 	reached bool   // a node has answered in this run
+	// known has the Addrs of the last greeting to the goroutine that copies the log.
+	known []string
 }
 
 // localError is a failure that no other node and no later try can mend.
@@ -111,6 +115,8 @@ type greeting struct {
 	ClusterID string `json:"cluster_id"`
 	Index     uint64 `json:"index"` // all acknowledged writes are in the entries up to this one
 	Millis    int64  `json:"time_ms"`
+	// Addrs are those of all nodes that this one knows. Release 0.11 tells none.
+	Addrs []string `json:"addrs"`
 }
 
 // greet asks a node where its log ends, and refuses a node of another cluster.
@@ -145,7 +151,7 @@ func (f *follower) copyLog(ctx context.Context) error {
 	for lost := false; ; {
 		var reasons []string
 		before, tooOld, passing, refused := f.index(), 0, false, 0
-		for _, addr := range f.options.Addrs {
+		for addr := range f.sources(&tooOld) {
 			err := f.copyFrom(ctx, late, addr, &lost)
 			for errors.Is(err, errUncounted) {
 				err = f.copyFrom(ctx, late, addr, &lost)
@@ -181,6 +187,23 @@ func (f *follower) copyLog(ctx context.Context) error {
 	}
 }
 
+// sources yields the addresses that the user has given. If one of these nodes lacks the next entry,
+// as after a snapshot, it also yields those of the other nodes.
+func (f *follower) sources(tooOld *int) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for _, addr := range f.options.Addrs {
+			if !yield(addr) {
+				return
+			}
+		}
+		for _, addr := range f.known {
+			if *tooOld > 0 && !slices.Contains(f.options.Addrs, addr) && !yield(addr) {
+				return
+			}
+		}
+	}
+}
+
 // errUncounted ends a connection whose requests the node must no longer count for the lag.
 var errUncounted = errors.New("the end of the log cannot be restored")
 
@@ -197,6 +220,7 @@ func (f *follower) copyFrom(ctx, late context.Context, addr string, lost *bool) 
 	if err != nil {
 		return err
 	}
+	f.known = g.Addrs
 	if f.cluster == "" {
 		if err := f.dest.join(late, g); err != nil {
 			return err

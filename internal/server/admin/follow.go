@@ -31,7 +31,9 @@ func (s *Commands) backupFollow(ctx context.Context, _ [][]byte) (any, error) {
 		}()
 	}
 	index := group.AppliedIndex() // before the time, so that no entry up to it is later
-	return map[string]any{"node": datadir.NameOf(s.Node.ID()), "cluster_id": s.Node.ClusterID(), "index": index, "time_ms": group.Now().UnixMilli()}, nil
+	return map[string]any{
+		"node": datadir.NameOf(s.Node.ID()), "cluster_id": s.Node.ClusterID(), "index": index, "time_ms": group.Now().UnixMilli(), "addrs": s.View.RespAddrs(),
+	}, nil
 }
 
 // backupLog returns the entries after one that the client has. The arguments are the index and the
