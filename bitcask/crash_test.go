@@ -81,7 +81,8 @@ func writeUpdate(s *Store, changes []change) error {
 	}
 	return s.Update(func(tx *Tx) error {
 		for _, c := range changes {
-			key, err := []byte(c.key), error(nil)
+			var err error
+			key := []byte(c.key)
 			if c.delete {
 				err = tx.Delete(key)
 			} else {

@@ -85,7 +85,10 @@ func (l *liveList) collect(ctx context.Context, pin *Pin, keys int) (err error) 
 		found++
 	}
 	for shard := range keydir.Shards {
-		if err := cmp.Or(ctx.Err(), l.walk(pin, shard, add)); err != nil {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if err := l.walk(pin, shard, add); err != nil {
 			return err
 		}
 	}

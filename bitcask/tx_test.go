@@ -16,6 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
@@ -149,7 +150,7 @@ func TestMisuseOfATransactionGetsAnError(t *testing.T) {
 
 func TestCallOfTheStoreInsideAnUpdateDoesNotHang(t *testing.T) {
 	for _, durability := range []Durability{Always, Never} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			o := tinyOptions(simdisk.NewMem())
 			o.Durability = durability
 			s, other, key := mustOpen(t, o), openForTx(t), []byte("k")
@@ -175,7 +176,7 @@ func TestCallOfTheStoreInsideAnUpdateDoesNotHang(t *testing.T) {
 }
 
 func TestLogNamesAnUpdateThatHoldsUpAllWrites(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		o := tinyOptions(simdisk.NewMem())
 		o.Logger = slog.New(slog.NewTextHandler(&log, nil))

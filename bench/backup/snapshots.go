@@ -83,19 +83,23 @@ func beside(now, before []*run, figure func(*run) float64) string {
 // returns the size of the live data.
 func (h history) measure(ctx context.Context, o options, dir string) (found [2]joins, live float64, err error) {
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	var nodes [2]*cluster
+	var nodes []*cluster
+	defer func() {
+		for _, c := range nodes {
+			err = errors.Join(err, c.sdk.Close())
+			c.Close()
+		}
+	}()
 	for i, bin := range []string{o.Bin, o.before} {
 		o.Bin, o.port, o.single = bin, o.port+testbed.Ports, true
 		c, err := startCluster(ctx, o, filepath.Join(dir, fmt.Sprint(i)))
 		if err != nil {
 			return found, 0, err
 		}
-		defer c.Close()
-		defer func() { _ = c.sdk.Close() }() // nothing is in flight
+		nodes = append(nodes, c)
 		if err := h.write(ctx, c); err != nil {
 			return found, 0, err
 		}
-		nodes[i] = c
 	}
 	metrics, err := nodes[0].Leader.Get("/metrics")
 	if line := regexp.MustCompile(`(?m)^raftcask_live_bytes\S* (\S+)`).FindStringSubmatch(metrics); line != nil {

@@ -8,10 +8,10 @@ import (
 	"math/rand/v2"
 	"testing"
 	"testing/iotest"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // compressAll compresses data as if the network were so slow that compression always pays.
@@ -147,7 +147,7 @@ func (s *silences) Write(p []byte) (int, error) {
 }
 
 func TestReceiverOfASlowSnapshotDoesNotTakeItsSenderForDead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		data, wire := make([]byte, blockBytes*5/2), &silences{last: time.Now()}
 		for i := range data {
 			data[i] = byte(i >> 10)
