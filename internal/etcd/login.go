@@ -2,6 +2,7 @@ package etcd
 
 import (
 	"encoding/base64"
+	"errors"
 	"slices"
 	"strings"
 
@@ -127,7 +128,7 @@ func (c *call) authenticate(r *pb.AuthenticateRequest) (*pb.AuthenticateResponse
 	if needless() {
 		if fresh := c.freshen(); !fresh { // another node may just have enabled logins
 			if refused := s.client.AwaitUsers(); refused != nil {
-				return nil, errorOf(refused)
+				return nil, c.errorOfLogin(refused)
 			}
 		}
 		if needless() {
@@ -139,11 +140,21 @@ func (c *call) authenticate(r *pb.AuthenticateRequest) (*pb.AuthenticateResponse
 	case refused != nil && refused.Outcome() == command.OutcomeDenied, s.client.Etcd().ShutsOut(r.Name):
 		return nil, rpctypes.ErrGRPCAuthFailed
 	case refused != nil:
-		return nil, errorOf(refused)
+		return nil, c.errorOfLogin(refused)
 	}
 	c.conn.loggedIn.Store(true)
 	encode := base64.RawURLEncoding.EncodeToString
 	return &pb.AuthenticateResponse{Header: c.localHeader(), Token: encode([]byte(r.Name)) + "." + encode([]byte(r.Password))}, nil
+}
+
+// errorOfLogin is errorOf for Authenticate. etcd's library logs in whenever it opens a stream
+// again, and would give up its watches for good after "no leader" or "request timed out".
+func (c *call) errorOfLogin(refused *command.Reply) error {
+	err := errorOf(refused)
+	if errors.Is(err, rpctypes.ErrGRPCTimeout) || (errors.Is(err, rpctypes.ErrGRPCNoLeader) && !c.needsLeader) {
+		return errMoveOn
+	}
+	return err
 }
 
 func parseToken(token string) (user, password string, ok bool) {

@@ -6,6 +6,11 @@ import (
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
@@ -33,6 +38,23 @@ func TestEmptyNodeCallsNoPasswordWrong(t *testing.T) {
 		old.send("HELLO 3 AUTH app secret").gets("-CLUSTERDOWN")
 		old.gets("-ERR not applied")
 		old.gets("EOF")
+	})
+}
+
+// etcd's library logs in before it opens a stream again. It goes on with a watch only after an error
+// that still has the code Unavailable when the library has translated it.
+func TestLoginAtAnEmptyNodeEndsNoWatchOfEtcdsLibrary(t *testing.T) {
+	t.Parallel()
+	withHolding(t, func(h *holding) {
+		h.kill(h.machines...)
+		m := h.machines[0]
+		m.disk = simdisk.NewMem()
+		m.start()
+		time.Sleep(time.Second)
+		_, err := pb.NewAuthClient(h.etcd(m)).Authenticate(h.ctx, &pb.AuthenticateRequest{Name: "app", Password: "secret"})
+		if status.Code(rpctypes.Error(err)) != codes.Unavailable {
+			h.t.Errorf("the login got %v", err)
+		}
 	})
 }
 
