@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"crypto/rand"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"os"
@@ -59,7 +58,7 @@ func compareSnapshots(ctx context.Context, o options, dir string) (string, error
 		seconds, p99 := func(r *run) float64 { return r.took.Seconds() }, func(r *run) float64 { return r.quantile(0.99) }
 		fmt.Fprintf(&times, "| %s | %s | %s | %s |\n", h.name, beside(now.warm, before.warm, seconds), beside(now.cold, before.cold, seconds), beside(now.warm, before.warm, p99))
 	}
-	return fmt.Sprintf("\n## What a new node gets\n\nA standby joins one node with default settings, beside %s. Keys have 16 bytes, and values are random text. "+
+	return fmt.Sprintf("\n## What a new node gets\n\nA standby joins one node with default settings, beside %s. Keys have 16 bytes, and values are random bytes, so that the sender's choice to compress has little effect. "+
 		"The bytes are all that the sender writes during a join without writers, and its memory is the growth of its resident, anonymous memory meanwhile. "+
 		"The targets are 90 MiB for the first row, 4 MiB for the queue, 1.05 times for values of 1 KiB, and 32 bytes for each of many keys.\n\n"+
 		"| the sender's data | live, MiB | sent, MiB | before, MiB | ratio | sender's memory, MiB | for a key, B |\n|---|--:|--:|--:|--:|--:|--:|\n%s\n"+
@@ -118,10 +117,10 @@ func (h history) measure(ctx context.Context, o options, dir string) (found [2]j
 
 func (h history) write(ctx context.Context, c *cluster) (err error) {
 	const step, waitingJobs = 500, 4000
-	value := func() string {
-		random := make([]byte, h.valueBytes*3/4)
+	value := func() []byte {
+		random := make([]byte, h.valueBytes)
 		_, _ = rand.Read(random) // never fails
-		return base64.StdEncoding.EncodeToString(random)
+		return random
 	}
 	for at := 0; at < max(h.keys, 1)*h.times && err == nil; at += step {
 		command := []any{"MSET"}
