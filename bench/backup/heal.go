@@ -8,6 +8,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -33,7 +35,7 @@ func compareHealing(ctx context.Context, c *cluster, o options, conditions strin
 
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Self-healing\n\n%d MiB in values of %d KiB. All nodes and %d writers share one machine and one disk. Each writer sets 100 bytes through the Go SDK, and pauses for %v. "+
-		"A time begins with the start of the node's process. A join ends when the new standby is ready. A healing, of a follower with a damaged manifest, ends when it votes again and has deleted its old files. Rounds: %d; their mean counts.\n\n%s\n\n",
+		"A time begins with the start of the node's process. A join ends when the new standby is ready, and has all earlier writes. A healing, of a follower with a damaged manifest, ends when it votes again and has deleted its old files. Rounds: %d; their mean counts.\n\n%s\n\n",
 		o.mib, valueBytes>>10, writers, writerPause, o.rounds, conditions)
 	b.WriteString("| | seconds | writes | p50, ms | p99, ms | longest, ms |\n|---|--:|--:|--:|--:|--:|\n")
 	for _, r := range []*run{idle, join, heal} {
@@ -48,15 +50,27 @@ func compareHealing(ctx context.Context, c *cluster, o options, conditions strin
 // join adds a standby, and removes it again.
 func (c *cluster) join(ctx context.Context, r *run, name string) error {
 	syscall.Sync()
+	end := metric(c.Leader, "applied_index")
 	node, err := c.Join(name)
 	if err != nil {
 		return err
 	}
-	err = c.timeBesideWriters(ctx, r, func() error { return c.await(ctx, node, func(s nodeStatus) bool { return s.Ready }) })
+	err = c.timeBesideWriters(ctx, r, func() error { // a node is ready a little before it has all of a long log
+		return c.await(ctx, node, func(s nodeStatus) bool { return s.Ready && metric(node, "applied_index") >= end })
+	})
 	if err == nil {
 		err = exec.CommandContext(ctx, c.bin, "cluster", "remove", name, "--addr", c.Leader.RespAddr).Run()
 	}
 	return errors.Join(err, node.Kill(), os.RemoveAll(node.Dir))
+}
+
+// metric returns 0 if the node does not tell.
+func metric(n *testbed.Node, name string) (value float64) {
+	page, _ := n.Get("/metrics")
+	if line := regexp.MustCompile(`(?m)^raftcask_` + name + `\S* (\S+)`).FindStringSubmatch(page); line != nil {
+		value, _ = strconv.ParseFloat(line[1], 64)
+	}
+	return value
 }
 
 // heal kills the follower, damages its manifest, and starts it again.

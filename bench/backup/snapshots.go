@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -100,10 +99,7 @@ func (h history) measure(ctx context.Context, o options, dir string) (found [2]j
 			return found, 0, err
 		}
 	}
-	metrics, err := nodes[0].Leader.Get("/metrics")
-	if line := regexp.MustCompile(`(?m)^raftcask_live_bytes\S* (\S+)`).FindStringSubmatch(metrics); line != nil {
-		live, err = strconv.ParseFloat(line[1], 64)
-	}
+	live = metric(nodes[0].Leader, "live_bytes")
 	for i := 0; i < len(nodes) && err == nil; i++ {
 		found[i].sent, found[i].memory, err = nodes[i].countJoin(ctx)
 	}
