@@ -227,7 +227,11 @@ func (m *machine) mark(f fault) (unmark func()) {
 		}
 	}
 	add(1)
-	return func() { time.AfterFunc(2*tickTime, func() { add(-1) }) } // so that a sample sees it
+	unmark = func() { time.AfterFunc(2*tickTime, func() { add(-1) }) }   // so that a sample sees it
+	if f.peers && !f.mild && m.w.plan.voters == 1 && m.w.leader() == m { // it goes on, and the others lose their leader
+		return all(unmark, m.toOthers((*machine).markFailure))
+	}
+	return unmark
 }
 
 // markFailure tells only the checker of repeated jobs that the machine has a fault.
