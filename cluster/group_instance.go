@@ -103,7 +103,7 @@ func (g *Group) newInstance() (*raftInstance, error) {
 	s.transport.SendSnapshot, s.transport.LeaderChanges = s.sendSnapshot, leaderchange.Of(g)
 	var r *raft.Raft
 	err := saferaft.WithoutPanic(func() (err error) { // raft panics if it cannot read a log entry
-		r, err = raft.NewRaft(raftConfig(g.nodeID, g.cfg.Timing.Heartbeat, notify, saferaft.NewLeaseLogger(log, g.timeouts)), machine, raftLog{g.logs, s}, raftVotes{g.stable, s}, s.snapshots, s.transport)
+		r, err = raft.NewRaft(raftConfig(g.nodeID, g.cfg.Timing.Heartbeat, notify, saferaft.NewLeaseLogger(log, g.timeouts)), machine, raftLog{g.logs, s}, raftVotes{g.stable, s}, raftSnapshots{s.snapshots, s}, s.transport)
 		return err
 	})
 	if err != nil {

@@ -103,22 +103,45 @@ const (
 // complete, because much of that is dead. The log keeps its first entries meanwhile, as history for
 // watches and backups.
 //
-// raft sends a snapshot only if one is saved, so snapshotBeatsLog saves one if necessary. That must
-// end after entry 1: raft goes on from there with a node that turns out to need none.
+// It does no I/O, because raft also reads the first entry for its metrics.
 func (g *Group) snapshotBeatsLog() bool {
 	stats := g.store.Stats()
-	if stats.LogBytes <= stats.LiveBytes+stats.LiveBytes/4+int64(stats.Keys)*bytesPerKey+int64(threshold.Bytes(replayedBytes)) {
-		return false
+	snapshotBytes := stats.LiveBytes + int64(stats.Keys)*bytesPerKey
+	isDead := stats.LogBytes > snapshotBytes+stats.LiveBytes/4+int64(threshold.Bytes(replayedBytes))
+	return isDead && g.AppliedIndex() > 1 && (!stats.DiskFull || g.hasSnapshot())
+}
+
+// hasSnapshot reports whether a snapshot is saved that ends after entry 1. raft goes on from there
+// with a node that turns out to need none, and would otherwise ask for entry 1 again and again.
+func (g *Group) hasSnapshot() bool {
+	saved := g.store.Checkpoints()
+	return len(saved) > 0 && saved[0].Index > 1
+}
+
+// listToSend returns the saved snapshot for a sender. It saves one if the log is complete, and there
+// is none yet.
+func (g *Group) listToSend(snapshots *fsm.SnapshotStore) ([]*raft.SnapshotMeta, error) {
+	if g.store.FirstIndex() == 1 && !g.hasSnapshot() {
+		taken, err := snapshots.Take(false)
+		if err != nil {
+			return nil, err
+		}
+		if taken {
+			g.counters.Snapshots.Add(1)
+		}
 	}
-	if saved := g.store.Checkpoints(); len(saved) > 0 && saved[0].Index > 1 {
-		return true
+	return snapshots.List()
+}
+
+// raftSnapshots are the snapshots as raft sees them. Once it runs, it lists them only to send one.
+type raftSnapshots struct {
+	*fsm.SnapshotStore
+	instance *raftInstance
+}
+
+func (r raftSnapshots) List() ([]*raft.SnapshotMeta, error) {
+	if !r.instance.serving.Load() {
+		return r.SnapshotStore.List()
 	}
-	if stats.DiskFull || g.AppliedIndex() <= 1 {
-		return false
-	}
-	taken, err := fsm.NewSnapshotStore(g.logs.LogStore).Take(false)
-	if taken && err == nil {
-		g.counters.Snapshots.Add(1)
-	}
-	return taken && err == nil
+	return r.instance.group.listToSend(r.SnapshotStore)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"regexp"
 	"testing"
+	"time"
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 )
@@ -18,6 +19,10 @@ func TestNewNodeDoesNotReplayALogThatIsMostlyDead(t *testing.T) {
 			leader := c.mustStart("n1", "", 1)
 			for i := range 300 {
 				c.write(fmt.Sprint("k", i%keys), letters(i, 8<<10))
+			}
+			time.Sleep(time.Minute) // raft reads its first entry for a metric
+			if taken := leader.group.Counters().Snapshots.Load(); taken > 0 {
+				t.Errorf("the leader has taken %d snapshots that nobody needs", taken)
 			}
 			fresh := c.mustStart("n2", "", 0, leader.GossipAddr())
 			c.awaitValue(fresh, fmt.Sprint("k", keys-1), letters(299, 8<<10))

@@ -199,7 +199,7 @@ func (g *Group) exportLog(ctx context.Context, voter string, args pieceArgs) (ex
 
 func (g *Group) exportSnapshot(ctx context.Context, voter string, args pieceArgs) (exported, error) {
 	snapshots := fsm.NewSnapshotStore(g.logs.LogStore)
-	saved, err := snapshots.List()
+	saved, err := g.listToSend(snapshots)
 	if err != nil {
 		return exported{}, err
 	}

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -157,7 +158,7 @@ func TestDamageThatOnlyTheHealingFindsIsHealedToo(t *testing.T) {
 		roles[0].flip("a-precious-value")
 		r.restartDamaged(roles[1])
 		r.awaitWhole()
-		if !strings.Contains(r.log.String(), "receive a checkpoint: bitcask: corrupt") {
+		if !regexp.MustCompile(`a snapshot has not arrived.*bitcask: corrupt`).MatchString(r.log.String()) {
 			r.t.Error("the damage was found in another way")
 		}
 		r.mustHave("precious", "a-precious-value")
