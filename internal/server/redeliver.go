@@ -37,6 +37,7 @@ func (s *Server) openRedelivery(peek func(command.Call) command.Reply, try redel
 	reached := false
 	s.redelivery.sweeper = &redeliver.Sweeper{
 		Try: try, Log: log, Store: func() redeliver.Store { return s.node.Load().Group().ReadTx() },
+		Tracker: s.redelivery.tracker,
 		Term: func() uint64 {
 			group := s.node.Load().Group()
 			term := group.LeaderTerm()
@@ -70,6 +71,7 @@ func (r *redelivery) observe(now time.Time, status *cluster.ClusterStatus) {
 		return
 	}
 	r.tracker.SetLeadersKeepPolls(!slices.ContainsFunc(status.Nodes, dropsPolls))
+	r.tracker.SetLeadersKnowRQ(!slices.ContainsFunc(status.Nodes, ignoresRQ))
 	failed := r.failures.observe(now, status.Nodes)
 	if failed {
 		r.tracker.NoteFailure()
@@ -79,6 +81,11 @@ func (r *redelivery) observe(now time.Time, status *cluster.ClusterStatus) {
 // dropsPolls reports whether a node answers, and is of a release that keeps no polled jobs.
 func dropsPolls(n cluster.Status) bool {
 	return n.Role != cluster.RoleUnreachable && (n.Vitals == nil || !n.Vitals.KeepsPolls)
+}
+
+// ignoresRQ reports whether a node answers, and is of release 0.11 or earlier.
+func ignoresRQ(n cluster.Status) bool {
+	return n.Role != cluster.RoleUnreachable && (n.Vitals == nil || !n.Vitals.KnowsRQ)
 }
 
 // stop must be called before the node is closed.

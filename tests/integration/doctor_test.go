@@ -74,3 +74,25 @@ func TestDoctorDuringAnUpgrade(t *testing.T) {
 	awaitFindings(t, []string{"doctor", "--addr", old[0].Resp}, "ok majority", "ok clients [] ",
 		fmt.Sprintf("unknown nodes [%s %s]", old[0].ID, old[1].ID), "action versions", "note versions [] the feature level is 0")
 }
+
+func TestDoctorNamesAClientThatIsKnownToHang(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3)
+	n := c.Nodes[1]
+	var hanging []*harness.Redis
+	for _, version := range []string{"5.2.1", "6.1.0", "6.1.0", "6.4.0"} {
+		conn := harness.DialRedis(t, n.Resp)
+		conn.Do("CLIENT", "SETINFO", "LIB-NAME", "redis-py")
+		conn.Do("CLIENT", "SETINFO", "LIB-VER", version)
+		if version == "6.1.0" {
+			hanging = append(hanging, conn)
+		}
+	}
+	n.Ask("SET", "k", "v") // without a backup, doctor then exits with 1
+	doctor := []string{"doctor", "--addr", c.Nodes[0].Resp}
+	awaitFindings(t, doctor, "note clients ["+n.ID+"] redis-py 6.1.0 can hang for ever if a failover meets a SUBSCRIBE, as in Celery's delay() and get(); it has 2 connections")
+	for _, conn := range hanging {
+		_ = conn.Close()
+	}
+	awaitFindings(t, doctor, "ok clients")
+}

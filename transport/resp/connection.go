@@ -273,13 +273,7 @@ func (c *session) clientCommand(spec *command.Spec, args [][]byte) command.Reply
 		c.client.Name = c.profile.name
 		return reply
 	case "client|setinfo":
-		switch {
-		case command.IsWord(args[2], "LIB-NAME"):
-			return c.profile.setText(&c.profile.libName, "lib-name", args[3])
-		case command.IsWord(args[2], "LIB-VER"):
-			return c.profile.setText(&c.profile.libVer, "lib-ver", args[3])
-		}
-		return command.Err("ERR Unrecognized option '" + string(args[2][:min(len(args[2]), 128)]) + "'")
+		return c.setInfo(args[2], args[3])
 	case "client|info":
 		return command.Verbatim(c.describe(time.Now(), math.MaxInt))
 	case "client|list":
@@ -304,6 +298,20 @@ func (c *session) clientCommand(spec *command.Spec, args [][]byte) command.Reply
 		return command.OK()
 	}
 	panic("BUG: the session does not know " + spec.Name)
+}
+
+// setInfo answers CLIENT SETINFO.
+func (c *session) setInfo(option, value []byte) (reply command.Reply) {
+	switch {
+	case command.IsWord(option, "LIB-NAME"):
+		reply = c.profile.setText(&c.profile.libName, "lib-name", value)
+	case command.IsWord(option, "LIB-VER"):
+		reply = c.profile.setText(&c.profile.libVer, "lib-ver", value)
+	default:
+		return command.Err("ERR Unrecognized option '" + string(option[:min(len(option), 128)]) + "'")
+	}
+	c.client.SetLibrary(c.profile.libName, c.profile.libVer)
+	return reply
 }
 
 // maxLoggedName is how many bytes of each of a client's names ACL LOG keeps.

@@ -18,8 +18,6 @@ const (
 	Celery  = "Celery"
 	Resque  = "Resque"
 	RQ      = "RQ"
-	// RQ2 is RQ while it moves its jobs instead of popping them; see IsRQMove.
-	RQ2 = "RQ 2"
 )
 
 // Job is what an element says about itself. Only Library is always set.

@@ -47,3 +47,15 @@ func FuzzScheduledJobStaysInItsNamespace(f *testing.F) {
 		}
 	})
 }
+
+func TestOnlyRedisPy53To63IsKnownToHang(t *testing.T) {
+	for report, want := range map[[2]string]bool{
+		{"redis-py", "5.3.0b1"}: true, {"redis-py", "6.1.0"}: true, {"redis-py(django-redis_v5)", "6.3.9"}: true,
+		{"redis-py", "5.2.1"}: false, {"redis-py", "6.4.0"}: false, {"redis-py", "6.10.0"}: false, {"redis-py", "7.1.0"}: false,
+		{"redis-py", ""}: false, {"redis-py", "6"}: false, {"valkey-py", "6.1.0"}: false, {"", "6.1.0"}: false,
+	} {
+		if got := IsHangingRedisPy(report[0], report[1]); got != want {
+			t.Errorf("%q: got %t", report, got)
+		}
+	}
+}

@@ -17,8 +17,7 @@ const (
 	// RQEnqueuedAt is the field with the date at which the job was queued.
 	RQEnqueuedAt = "enqueued_at"
 
-	// RQ2Advice says how to make RQ 2 pop its jobs.
-	RQ2Advice = "Give each worker of RQ 2 a second queue, even an unused one: with a single queue it moves its jobs, which no pattern covers. "
+	rqIntermediate = ":intermediate"
 
 	// maxRQIDBytes is far more than the 36 bytes of an id that RQ makes itself.
 	maxRQIDBytes = 1 << 10
@@ -57,9 +56,49 @@ func RQJobKey(list, id []byte) []byte {
 	return append(RQJobPrefix(list), id...)
 }
 
-// IsRQMove reports whether a move between two lists is how RQ 2 takes a job from its only queue. If
-// the reply is lost, that job does not run.
+// IsRQMove reports whether a move between two lists is how RQ 2 takes a job from its only queue. RQ
+// never takes a job back from the second list, so the move counts as a pop.
 func IsRQMove(from, to []byte) bool {
 	suffix, related := bytes.CutPrefix(to, from)
-	return related && string(suffix) == ":intermediate" && isRQQueue(from)
+	return related && string(suffix) == rqIntermediate && isRQQueue(from)
+}
+
+// RQTraces names the keys in which RQ notes that a worker has taken a job. If the job returns to its
+// queue and these notes stay, RQ later marks it as failed or repeats it, even if it has finished.
+type RQTraces struct {
+	Intermediate []byte // a list with the id, until the job begins
+	FirstSeen    []byte // a string with the time at which a cleanup has found the id in that list
+	Started      []byte // a sorted set with the attempts; see IsAttempt
+	Failed       []byte // a sorted set with the id
+
+	id, jobPrefix []byte
+}
+
+// RQTracesOf returns false if the list is no queue of RQ.
+func RQTracesOf(list, id []byte) (RQTraces, bool) {
+	prefix, kind := cutRQ(list)
+	if string(kind) != "queue" || len(id) > maxRQIDBytes {
+		return RQTraces{}, false
+	}
+	name := list[len(prefix)+len(kind):]
+	intermediate := slices.Concat(list, []byte(rqIntermediate))
+	return RQTraces{
+		Intermediate: intermediate,
+		FirstSeen:    slices.Concat(intermediate, []byte(":first_seen:"), id),
+		Started:      slices.Concat(prefix, []byte("wip"), name),
+		Failed:       slices.Concat(prefix, []byte("failed"), name),
+		id:           id,
+		jobPrefix:    RQJobPrefix(list),
+	}, true
+}
+
+// IsAttempt reports whether a member of Started belongs to the job. RQ 1 writes the job's id, and
+// RQ 2 adds a colon and the id of the attempt. Another job of RQ 1 may have such an id too, so
+// IsAttempt asks whether its key exists.
+func (t *RQTraces) IsAttempt(member []byte, exists func(key []byte) bool) bool {
+	rest, related := bytes.CutPrefix(member, t.id)
+	if !related || len(rest) == 0 {
+		return related
+	}
+	return rest[0] == ':' && !exists(slices.Concat(t.jobPrefix, member))
 }

@@ -3,7 +3,6 @@ package redeliver
 import (
 	"bytes"
 	"fmt"
-	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -13,30 +12,19 @@ import (
 )
 
 // Advise says how to protect the unprotected ones among queues. The setting follows the advice,
-// keeps the present patterns, and is quoted for a shell. It is empty if there are too many patterns,
-// or if no further pattern would help.
+// keeps the present patterns, and is quoted for a shell. It is empty if there are too many patterns.
 func Advise(present string, queues []vitals.Queue) (advice, setting string) {
 	texts := []string{present}
 	for _, q := range queues {
 		if q.Unprotected != "" {
 			texts = append(texts, patternsFor(q.Unprotected, q.Key))
 		}
-		if q.Unprotected == joblib.RQ2 {
-			advice = joblib.RQ2Advice
-		}
-	}
-	before, _ := ParsePatterns(present) // a mistake comes up again below
-	needsPattern := func(q vitals.Queue) bool {
-		return q.Unprotected != "" && (q.Unprotected != joblib.RQ2 || !before.Match(q.Key))
-	}
-	if advice != "" && !slices.ContainsFunc(queues, needsPattern) {
-		return strings.TrimSpace(advice), ""
 	}
 	all, err := ParsePatterns(strings.Join(texts, ","))
 	if err != nil {
-		return advice + fmt.Sprintf("Add the queues to --redeliver on all nodes. It takes only %d patterns, so cover similar names with one *.", MaxPatterns), ""
+		return fmt.Sprintf("Add the queues to --redeliver on all nodes. It takes only %d patterns, so cover similar names with one *.", MaxPatterns), ""
 	}
-	return advice + "Restart the nodes, one at a time, with ", "--redeliver '" + strings.ReplaceAll(all.String(), "'", `'\''`) + "'"
+	return "Restart the nodes, one at a time, with ", "--redeliver '" + strings.ReplaceAll(all.String(), "'", `'\''`) + "'"
 }
 
 // patternsFor covers a queue and its siblings, but as few other lists as it can: one of those may be

@@ -63,6 +63,9 @@ func (c *Conn) Run(calls []command.Call, run func([]command.Call) []command.Repl
 				c.endPop(j, &calls[i], command.Nil())
 			case calls[i].Spec.Script:
 				replies[i] = c.endPoll(j, &calls[i], replies[i])
+			case j.asScript:
+				replies[i] = replyOfScriptedMove(replies[i])
+				c.endPop(j, &calls[i], replies[i])
 			default:
 				c.endPop(j, &calls[i], replies[i])
 			}
@@ -84,6 +87,9 @@ func (c *Conn) prepare(j *job, call *command.Call) {
 	}
 	if j.withListPop {
 		*call = withListPop(*call)
+	}
+	if isRQMove(call) && !c.t.leadersKnowRQ.Load() {
+		*call, j.asScript = scriptedMove(*call)
 	}
 	delivery.Attach(call, &j.pop)
 }
@@ -150,7 +156,7 @@ func (c *Conn) endPop(j *job, call *command.Call, reply command.Reply) {
 	j.list = string(list)
 	j.celery = joblib.IsKombuPop(call.Spec.Name, popped[0])
 	j.rqStatus = rqStatusOf(call.DB, list, popped[0])
-	j.blocking = call.Spec.Name == "blpop"
+	j.byWorker = call.Spec.Name == "blpop" || isRQMove(call)
 	c.unrendered = append(c.unrendered, j)
 }
 

@@ -14,10 +14,6 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
 
-// curedTime: a queue that is popped with protection, and that RQ 2 has not moved a job from for this
-// long, is no longer reported.
-const curedTime = time.Minute
-
 // Detector finds the queues of well-known libraries that no pattern protects. It looks at what the
 // node's clients pop, because a queue whose workers keep up has no key.
 type Detector struct {
@@ -48,27 +44,21 @@ func (d *Detector) Observe(calls []command.Call, replies []command.Reply) {
 		return
 	}
 	for i := range min(len(calls), len(replies)) {
-		switch call := &calls[i]; {
-		case IsPop(call):
-			list, element := firstPopped(call, &replies[i])
-			if len(element) > 0 && joblib.MayBeJob(list, element) {
-				d.examinePop(call.DB, list, element)
-			}
-		case isRQMove(call) && replies[i].Kind() == command.KindBulk:
-			d.examineMove(call.DB, call.Args[1], call.Args[2])
+		call := &calls[i]
+		if !IsPop(call) {
+			continue
+		}
+		list, element := firstPopped(call, &replies[i])
+		if len(element) > 0 && joblib.MayBeJob(list, element) {
+			d.examinePop(call.DB, list, element)
 		}
 	}
-}
-
-func isRQMove(call *command.Call) bool {
-	name := call.Spec.Name
-	return (name == "lmove" || name == "blmove") && joblib.IsRQMove(call.Args[1], call.Args[2])
 }
 
 // firstPopped is Popped for the first element. It allocates nothing, however many there are.
 func firstPopped(call *command.Call, reply *command.Reply) (list, element []byte) {
 	list = call.Args[1]
-	if name := call.Spec.Name; name != "lpop" && name != "rpop" {
+	if namesList(call) {
 		pair := reply.Elems()
 		if len(pair) != 2 {
 			return nil, nil
@@ -97,35 +87,16 @@ func (d *Detector) markExamined(db int, list []byte) (first bool) {
 
 func (d *Detector) examinePop(db int, list, element []byte) {
 	first := d.markExamined(db, list)
-	if !first {
+	if !first || d.patterns.Match(list) {
 		return
 	}
 	name := nameOf(db, list)
-	if d.patterns.Match(list) {
-		d.forgetCured(name)
-		return
-	}
 	wanted := d.note(name, "")
 	if !wanted {
 		return
 	}
 	if library := joblib.LibraryOf(list, element); library != "" {
 		d.report(name, library)
-	}
-}
-
-func (d *Detector) examineMove(db int, from, to []byte) {
-	first := d.markExamined(db, to)
-	if first {
-		d.report(nameOf(db, from), joblib.RQ2)
-	}
-}
-
-func (d *Detector) forgetCured(name listName) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if time.Since(d.found[name].at) >= curedTime {
-		delete(d.found, name)
 	}
 }
 

@@ -59,25 +59,18 @@ func TestOnlyUnprotectedJobQueuesAreLoggedWithTheirPatterns(t *testing.T) {
 	}
 }
 
-func TestRQ2WithASingleQueueIsReportedUntilItPops(t *testing.T) {
-	vtime.Test(t, func(t *testing.T) {
-		present, _ := ParsePatterns("rq:queue:*")
-		d := NewDetector(present, slog.New(slog.DiscardHandler))
-		spec, _ := command.Find([]byte("blmove"))
-		for _, lists := range []string{"rq:queue:a rq:queue:a:intermediate", "rq:queue:b mine", "c c:intermediate"} {
-			move := command.Call{Spec: spec, Args: bytes.Fields([]byte("blmove " + lists + " LEFT RIGHT 5"))}
-			d.Observe([]command.Call{move}, []command.Reply{command.BulkString("id")})
-		}
-		advice, setting := Advise(present.String(), d.Queues())
-		if len(d.Queues()) != 1 || !strings.Contains(advice, "second queue") || setting != "" {
-			t.Error(d.Queues(), advice, setting)
-		}
-		time.Sleep(curedTime)
-		d.Observe(brpop("rq:queue:a", "id"))
-		if left := d.Queues(); len(left) != 0 {
-			t.Error(left)
-		}
-	})
+func TestRQ2WithASingleQueueIsReportedOnlyWithoutAPattern(t *testing.T) {
+	present, _ := ParsePatterns("rq:queue:safe")
+	d := NewDetector(present, slog.New(slog.DiscardHandler))
+	spec, _ := command.Find([]byte("blmove"))
+	for _, lists := range []string{"rq:queue:a rq:queue:a:intermediate", "rq:queue:safe rq:queue:safe:intermediate", "rq:queue:b mine", "c c:intermediate"} {
+		move := command.Call{Spec: spec, Args: bytes.Fields([]byte("blmove " + lists + " LEFT RIGHT 5"))}
+		d.Observe([]command.Call{move}, []command.Reply{command.BulkString("id")})
+	}
+	advice, setting := Advise(present.String(), d.Queues())
+	if len(d.Queues()) != 1 || strings.Contains(advice, "second queue") || !strings.Contains(setting, "rq:queue:*") {
+		t.Error(d.Queues(), advice, setting)
+	}
 }
 
 func FuzzAdvisedSettingProtectsTheQueue(f *testing.F) {

@@ -54,11 +54,12 @@ type job struct {
 
 	// The connection's goroutine owns these fields.
 	withListPop bool            // The poll runs in the transaction of that function.
+	asScript    bool            // The move runs as a scriptedMove.
 	resets      delivery.Resets // It has the counts of the pop's lists, until the pop has run.
 	wasBusy     bool            // The connection was busy before the pop, so resets is empty.
 	needsProbe  bool            // The job may have met a reset, and this connection may be dead.
 	lastChance  bool            // One more reset would make the job count as delivered.
-	blocking    bool            // The pop was BLPOP, with which RQ's workers wait.
+	byWorker    bool            // The pop was BLPOP or a move, as RQ's workers send.
 
 	state      state
 	list       string

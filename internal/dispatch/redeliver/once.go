@@ -18,7 +18,7 @@ const confirmTime = 4 * time.Second
 
 // PopFor returns the delivery for a call that is about to get a ticket, or nil if it is not covered.
 func (t *Tracker) PopFor(call *command.Call, ticket receipt.Ticket) *delivery.Pop {
-	if !IsPop(call) {
+	if !IsPop(call) || isRQMove(call) { // the SDK confirms no move
 		return nil
 	}
 	covered, others := t.match(call)

@@ -20,7 +20,7 @@
 // The last two need more care with Celery (celery.go) and RQ (rq.go), and after a refused write
 // (Conn.Answered). None holds for a client that was gone before the reply (absent.go). Scheduled
 // jobs have their own rules (poll.go), and so have those of the Go SDK (once.go). Package joblib
-// recognizes the libraries.
+// recognizes the libraries. rq_upgrade.go makes up for what a leader of release 0.11 does not do.
 //
 // A confirmation travels with the connection's next pop. Otherwise it goes into the node's next
 // report, which overtakes other writes as the renewal of a lease does.
@@ -70,6 +70,8 @@ type Tracker struct {
 	draining atomic.Bool
 	// leadersKeepPolls has the value of SetLeadersKeepPolls.
 	leadersKeepPolls atomic.Bool
+	// leadersKnowRQ has the value of SetLeadersKnowRQ.
+	leadersKnowRQ atomic.Bool
 	// pausedUntil is nil before the first Pause.
 	pausedUntil atomic.Pointer[time.Time]
 
@@ -89,18 +91,28 @@ func New(cfg Config) *Tracker {
 }
 
 // IsPop reports whether a call takes elements from a list, and has no receipt that would keep them.
+// Of all moves, only that of RQ 2 counts.
 func IsPop(call *command.Call) bool {
 	switch call.Spec.Name {
 	case "lpop", "rpop", "lmpop", "blpop", "brpop", "blmpop":
 		return !call.IsOnce()
 	}
-	return false
+	return isRQMove(call) && !call.IsOnce()
+}
+
+// namesList reports whether the reply to a pop is a pair of the list and its elements.
+func namesList(call *command.Call) bool {
+	switch call.Spec.Name {
+	case "lpop", "rpop", "lmove", "blmove":
+		return false
+	}
+	return true
 }
 
 // Popped returns the list from which a pop has taken elements, and these elements.
 func Popped(call *command.Call, reply command.Reply) (list []byte, elements [][]byte) {
 	list = call.Args[1]
-	if name := call.Spec.Name; name != "lpop" && name != "rpop" {
+	if namesList(call) {
 		pair := reply.Elems()
 		if len(pair) != 2 {
 			return nil, nil
@@ -126,6 +138,9 @@ func (t *Tracker) Covers(call command.Call) bool {
 func (t *Tracker) match(call *command.Call) (covered bool, others [][]byte) {
 	if !IsPop(call) {
 		return t.isPoll(call), nil
+	}
+	if isRQMove(call) {
+		return t.cfg.Patterns.Match(call.Args[1]), nil
 	}
 	for i := range call.Spec.KeysOf(call.Args) {
 		if t.cfg.Patterns.Match(call.Args[i]) {

@@ -11,6 +11,11 @@ import (
 	"github.com/raftcask/raftcask/internal/data/joblib"
 )
 
+func isRQMove(call *command.Call) bool {
+	name := call.Spec.Name
+	return (name == "lmove" || name == "blmove") && joblib.IsRQMove(call.Args[1], call.Args[2])
+}
+
 // rqStatusOf returns the read of a popped job's status, or nil if the list is no queue of RQ.
 func rqStatusOf(db int, list, id []byte) *command.Call {
 	key := joblib.RQJobKey(list, id)
@@ -18,6 +23,15 @@ func rqStatusOf(db int, list, id []byte) *command.Call {
 		return nil
 	}
 	return new(callOf(db, "hget", key, []byte(joblib.RQStatus)))
+}
+
+// mayBeQueued is false if this node's data shows that RQ has begun or deleted a job. A follower that
+// lacks the record of the pop may lack the job too.
+func (t *Tracker) mayBeQueued(j *job, read command.Call) bool {
+	current := false
+	t.peek(func(tx command.Tx) { _, current = tx.Lookup(j.pop.ID.Key()) })
+	status := t.cfg.Peek(read)
+	return !current || status.IsErr() || string(status.Bytes()) == joblib.RQQueued
 }
 
 // noteStarts looks at the status of those jobs of RQ that would otherwise be confirmed now. Short
@@ -32,13 +46,10 @@ func (t *Tracker) noteStarts() {
 	}
 	t.mu.Unlock()
 	for j, read := range reads {
-		status := t.cfg.Peek(read)
-		if status.IsErr() {
-			continue
-		}
+		queued := t.mayBeQueued(j, read)
 		t.mu.Lock()
 		switch {
-		case string(status.Bytes()) != joblib.RQQueued:
+		case !queued:
 			j.rqStatus = nil
 		case j.state == rendered && j.held >= longStartTime:
 			j.state = over
@@ -58,12 +69,10 @@ func (c *Conn) returnUnstarted() {
 		c.t.mu.Lock()
 		read, open := j.rqStatus, j.state == rendered
 		c.t.mu.Unlock()
-		if read == nil || !open || !j.blocking {
+		if read == nil || !open || !j.byWorker {
 			continue
 		}
-		status := c.t.cfg.Peek(*read)
-		mayBeQueued := status.IsErr() || string(status.Bytes()) == joblib.RQQueued
-		if mayBeQueued {
+		if c.t.mayBeQueued(j, *read) {
 			c.move([]*job{j}, over, func(*job) bool { return true })
 		}
 	}

@@ -31,10 +31,11 @@ const (
 // The age of a record counts sweeps, not time, and begins again with each renewal and each leader.
 // So a freeze, an election, slow disks and overload leave a living node the time to renew.
 type Sweeper struct {
-	Term  func() uint64 // 0 unless this node leads at feature level 7
-	Store func() Store
-	Try   Runner
-	Log   *slog.Logger
+	Term    func() uint64 // 0 unless this node leads at feature level 7
+	Store   func() Store
+	Try     Runner
+	Tracker *Tracker // nil without --redeliver
+	Log     *slog.Logger
 
 	counts
 	returned, givenUp atomic.Uint64
@@ -70,6 +71,7 @@ func (s *Sweeper) Run(ctx context.Context) {
 			s.setUnconfirmed(nil)
 		}
 		if term == 0 {
+			s.assistOldLeader(ctx)
 			continue
 		}
 		if overdue := s.age(ctx); s.Term() == term {

@@ -37,6 +37,11 @@ type Vitals struct {
 	Queues []Queue `json:"queues,omitempty"`
 	// KeepsPolls reports that the node, as a leader, keeps the scheduled jobs that a poller takes.
 	KeepsPolls bool `json:"keeps_polls,omitempty"`
+	// KnowsRQ reports that the node, as a leader, keeps the jobs that RQ 2 moves, and cleans up after a
+	// job of RQ that returns.
+	KnowsRQ bool `json:"knows_rq,omitempty"`
+	// Hanging has the connected clients whose library is known to hang in a failover.
+	Hanging []Library `json:"hanging_libraries,omitempty"`
 
 	// Settings has the values of the flags that must be the same on all nodes.
 	Settings map[string]string `json:"settings"`
@@ -76,6 +81,14 @@ type Ignored struct {
 	Harmful bool `json:"harmful,omitempty"`
 	// Logged: the part that knows the cause writes its own line to the log.
 	Logged bool `json:"-"`
+}
+
+// Library is one version of a client library, as its connections report it.
+type Library struct {
+	Name        string `json:"name"`
+	Version     string `json:"version"`
+	Connections int    `json:"connections"`
+	Example     string `json:"example"` // the address of one of them
 }
 
 // Use is how much of something limited is taken.

@@ -164,6 +164,11 @@ func (e *exam) clients() string {
 			e.add(Action, n.ID, plural(evicted, "client")+" closed for lack of memory in the last minutes",
 				"The node's log names them. Let them read their replies sooner, or raise --client-memory.")
 		}
+		for _, l := range n.Vitals.Hanging {
+			text := fmt.Sprintf("%s %s can hang for ever if a failover meets a SUBSCRIBE, as in Celery's delay() and get(); it has %s, such as %s",
+				l.Name, l.Version, plural(l.Connections, "connection"), l.Example)
+			e.add(Note, n.ID, text, "Install redis-py 6.4 or later. With the settings in docs/queues.md, Celery polls for results, and is not affected.")
+		}
 	}
 	return e.limit(func(v *vitals.Vitals) vitals.Use { return v.Clients },
 		func(u vitals.Use) string { return fmt.Sprintf("%d of %d connections", u.Used, u.Limit) }, raise)
