@@ -15,6 +15,9 @@ type SendQueue struct {
 
 	// InputAge is the time since the last data arrived, whether or not it was read. Only TCP tells.
 	InputAge time.Duration
+	// Unheard is the time since the last packet arrived, such as the answer to a keep-alive. Only TCP
+	// tells.
+	Unheard time.Duration
 }
 
 // SendQueueOf returns false if c is closed. Where the system does not tell, the queue is empty.
@@ -33,4 +36,18 @@ func SendQueueOf(c net.Conn) (q SendQueue, open bool) {
 		return q, err == nil
 	}
 	return q, true
+}
+
+// PeerHasClosed reports whether the other end has closed its side of c or has broken it, even if input
+// is still unread. It is false where the system does not tell.
+func PeerHasClosed(c net.Conn) (closed bool) {
+	switch socket := c.(type) {
+	case interface{ NetConn() net.Conn }:
+		return PeerHasClosed(socket.NetConn())
+	case syscall.Conn:
+		if raw, err := socket.SyscallConn(); err == nil {
+			_ = raw.Control(func(fd uintptr) { closed = peerHasClosed(int(fd)) }) // it fails only if c is closed
+		}
+	}
+	return closed
 }

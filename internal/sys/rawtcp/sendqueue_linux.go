@@ -20,6 +20,13 @@ func sendQueue(fd int, local bool) (q SendQueue) {
 		q.Silent = info.Unacked > 0 || info.Probes > 0
 		q.Reset = info.State == unix.BPF_TCP_CLOSE
 		q.InputAge = time.Duration(info.Last_data_recv) * time.Millisecond
+		q.Unheard = min(q.InputAge, time.Duration(info.Last_ack_recv)*time.Millisecond)
 	}
 	return q
+}
+
+func peerHasClosed(fd int) bool {
+	events := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}
+	_, _ = unix.Poll(events, 0) // it is interrupted only if there is no event
+	return events[0].Revents != 0
 }

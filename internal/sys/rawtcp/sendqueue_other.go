@@ -3,3 +3,5 @@
 package rawtcp
 
 func sendQueue(int, bool) SendQueue { return SendQueue{} }
+
+func peerHasClosed(int) bool { return false }

@@ -1,0 +1,36 @@
+package integration
+
+import (
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/tests/integration/harness"
+)
+
+func TestWriteThatTimedOutAtAFrozenNodeDoesNotUndoALaterOne(t *testing.T) {
+	t.Parallel()
+	const timeout = 3 * time.Second
+	c := harness.StartCluster(t, 3)
+	for _, choose := range []func() *harness.Node{c.Follower, c.Leader} {
+		frozen := choose()
+		impatient, patient := harness.DialRedis(t, frozen.Resp), harness.DialRedis(t, frozen.Resp)
+		wantReply(t, impatient.Do("SET", "status", "queued"), harness.OK)
+		wantReply(t, patient.Do("DEL", "other"), int64(0))
+		frozen.Pause()
+		for conn, key := range map[*harness.Redis]string{impatient: "status", patient: "other"} {
+			if _, err := conn.Write(harness.Encode("SET", key, "started")); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(timeout)
+		_ = impatient.Close()
+		wantReply(t, c.Others(frozen)[0].Ask("SET", "status", "finished"), harness.OK)
+		frozen.Resume()
+
+		if got, err := patient.Receive(); got != harness.OK {
+			t.Fatalf("a client that has waited gets %v: %v", got, err)
+		}
+		wantReply(t, patient.Do("GETDEL", "other"), "started")
+		wantReply(t, patient.Do("GET", "status"), "finished")
+	}
+}
