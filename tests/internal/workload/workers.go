@@ -56,6 +56,7 @@ type Arrival struct {
 	Job, Pop       string
 	Node           int // an index of Options.Addrs
 	Sent, Answered time.Time
+	Late           bool // RQ could not begin the job at once, so its node may have taken it for dropped.
 }
 
 // StartWorkers needs Addrs, Dial and Pace of the options, and also uses TLS and the login. The name,
@@ -218,7 +219,7 @@ func Unexplained(arrivals []Arrival, failed func(node int, from, to time.Time) b
 	for i, a := range arrivals {
 		last := arrivals[len(arrivals)-1]
 		mayHaveReturned := i < len(arrivals)-1 || i > 0 && a.Sent.Before(arrivals[i-1].Answered)
-		if !mayHaveReturned || !failed(a.Node, a.Sent, last.Answered) {
+		if !mayHaveReturned || !a.Late && !failed(a.Node, a.Sent, last.Answered) {
 			sound++
 		}
 	}

@@ -33,7 +33,7 @@ type workers struct {
 	unconfirmed sync.Map
 }
 
-// popPlainly has pollers of scheduled jobs in half of the runs, and SDK workers in another half.
+// popPlainly has pollers of scheduled jobs, workers of RQ 2 and SDK workers, each in half of the runs.
 func popPlainly(p *program) {
 	var started atomic.Pointer[workers]
 	var ended atomic.Bool
@@ -44,6 +44,9 @@ func popPlainly(p *program) {
 		w := p.startWorkers()
 		if w != nil && turns(p.plan.seed).of("pollers", 2) {
 			w.StartPollers(p.net.workloadOptions(workersPace), rand.New(rand.NewPCG(rand.Uint64(), 0)))
+		}
+		if w != nil && turns(p.plan.seed).of("RQ workers", 2) {
+			w.StartRQ(p.net.workloadOptions(workersPace), rand.New(rand.NewPCG(rand.Uint64(), 0)))
 		}
 		started.Store(w)
 	})
