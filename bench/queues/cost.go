@@ -35,6 +35,8 @@ type workload struct {
 var workloads = [...]workload{
 	{"a job: push and pop", []system{redeliver, before, plain, sentinel}, 1.05, pushAndPop},
 	{"a scheduled job of Sidekiq: add, poll, push and pop", []system{redeliver, before}, 1.05, scheduleAndPop},
+	{"a job of RQ 2: enqueue, move, begin and finish", []system{redeliver, before}, 1.2, passThroughRQ},
+	{"another move: push, move and remove", []system{redeliver, before}, 1, pushAndMove},
 	{"another script: a rate limiter on a sorted set", []system{redeliver, before}, 1, limitRate},
 	{"another script: one read", []system{redeliver, before}, 1, readInScript},
 }
@@ -74,6 +76,48 @@ func passThroughQueue(ctx context.Context, client *redis.Client, job string) err
 		return err
 	}
 	return client.BRPop(ctx, stepTimeout, plainQueue).Err()
+}
+
+// passThroughRQ has four of the ten or so writes that RQ 2 makes for a job, so the move weighs more
+// than with the real library.
+func passThroughRQ(ctx context.Context, client *redis.Client, n int64) error {
+	const queue, intermediate, started = "rq:queue:default", "rq:queue:default:intermediate", "rq:wip:default"
+	_, err := client.TxPipelined(ctx, func(tx redis.Pipeliner) error {
+		tx.HSet(ctx, fmt.Sprint("rq:job:", n), "status", "queued", "data", plainJob(n))
+		return tx.RPush(ctx, queue, n).Err()
+	})
+	if err != nil {
+		return err
+	}
+	id, err := client.BLMove(ctx, queue, intermediate, "LEFT", "RIGHT", stepTimeout).Result()
+	if err != nil {
+		return err
+	}
+	_, err = client.TxPipelined(ctx, func(tx redis.Pipeliner) error {
+		tx.ZAdd(ctx, started, redis.Z{Score: 1, Member: id})
+		tx.HSet(ctx, "rq:job:"+id, "status", "started")
+		return tx.LRem(ctx, intermediate, 1, id).Err()
+	})
+	if err != nil {
+		return err
+	}
+	_, err = client.TxPipelined(ctx, func(tx redis.Pipeliner) error {
+		tx.ZRem(ctx, started, id)
+		return tx.Del(ctx, "rq:job:"+id).Err()
+	})
+	return err
+}
+
+func pushAndMove(ctx context.Context, client *redis.Client, n int64) error {
+	const working = plainQueue + ":working"
+	if err := client.LPush(ctx, plainQueue, plainJob(n)).Err(); err != nil {
+		return err
+	}
+	job, err := client.BLMove(ctx, plainQueue, working, "RIGHT", "LEFT", stepTimeout).Result()
+	if err != nil {
+		return err
+	}
+	return client.LRem(ctx, working, 1, job).Err()
 }
 
 func limitRate(ctx context.Context, client *redis.Client, n int64) error {

@@ -3,9 +3,11 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,8 +20,8 @@ const lateAfter = 3 * time.Second
 // count is what has become of the acknowledged jobs of one library.
 type count struct {
 	jobs, late, twice int
-	parked            int // The library keeps these jobs for a later recovery.
-	lost              []string
+	parked            int      // The library keeps these jobs for a later recovery.
+	lost, wrong, hung []string // each names a job
 	refused, restarts int
 	pauses            []time.Duration // one for each failure
 }
@@ -32,6 +34,8 @@ func (c *count) add(other count) {
 	c.refused += other.refused
 	c.restarts += other.restarts
 	c.lost = append(c.lost, other.lost...)
+	c.wrong = append(c.wrong, other.wrong...)
+	c.hung = append(c.hung, other.hung...)
 	c.pauses = append(c.pauses, other.pauses...)
 }
 
@@ -40,30 +44,59 @@ func (d *drill) count(ctx context.Context, a *app) (count, error) {
 	if err != nil {
 		return count{}, err
 	}
-	started, err := d.do(ctx, d.dataAddr(d.master), a.db, "ZRANGE", "rq:wip:default", 0, -1).StringSlice()
+	if err := a.checkOutcomes(); err != nil {
+		return count{}, err
+	}
+	return a.count(strings.Join(unacked, "\n"), d.failures)
+}
+
+// checkOutcomes lets the library compare what it has stored with the jobs that have run. It adds what
+// differs to the file that readWrong reads.
+func (a *app) checkOutcomes() error {
+	ran := slices.DeleteFunc(slices.Clone(a.enqueued), func(job string) bool { return !a.hasRun(job) })
+	cmd := a.command(workerHost, a.producer+" check")
+	cmd.Stdin = strings.NewReader(strings.Join(ran, "\n"))
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("check the outcomes of %s: %w", a.name, err)
+	}
+	return nil
+}
+
+// readWrong returns the first reason for each acknowledged job that has a wrong outcome.
+func (a *app) readWrong() (wrong []string, err error) {
+	text, err := os.ReadFile(filepath.Join(a.dir, "wrong"))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	seen := map[string]bool{}
+	for line := range strings.Lines(string(text)) {
+		job, _, _ := strings.Cut(line, " ")
+		if !seen[job] && slices.Contains(a.enqueued, job) {
+			wrong = append(wrong, strings.TrimSpace(line))
+		}
+		seen[job] = true
+	}
+	return wrong, err
+}
+
+// beatsAfter reports whether the periodic job has run after a time, if the library has one.
+func (a *app) beatsAfter(t time.Time) bool {
+	beats, _ := readRuns(filepath.Join(a.dir, beatJob)) // after an error, none counts
+	return a.beat == "" || slices.ContainsFunc(beats, t.Before)
+}
+
+// count reads the files of the jobs. unacked has the messages that Celery delivers again after its
+// visibility timeout, long after the drill has ended.
+func (a *app) count(unacked string, failures []span) (count, error) {
+	wrong, err := a.readWrong()
 	if err != nil {
 		return count{}, err
 	}
-	return a.count(parkedJobs{strings.Join(unacked, "\n"), started, d.route == viaHAProxy}, d.failures)
-}
-
-// parkedJobs are in the store, and a library runs them long after the drill has ended.
-type parkedJobs struct {
-	unacked  string   // Celery delivers these messages again after its visibility timeout.
-	started  []string // RQ's next cleanup enqueues those of these jobs that may be retried.
-	allRetry bool     // Every job of RQ may be retried, not only those that are meant to fail.
-}
-
-func (p parkedJobs) has(job string) bool {
-	if slices.Contains(p.started, job) {
-		return p.allRetry || kindOf(job) == retriedKind
+	c := count{jobs: len(a.enqueued), wrong: wrong, hung: a.hung, refused: a.refused, restarts: int(a.restarts.Load())}
+	if !a.beatsAfter(failures[len(failures)-1].to) {
+		c.hung = append(c.hung, "beat has stopped")
 	}
-	return strings.Contains(p.unacked, "'"+job+"'")
-}
-
-// count reads the files of the jobs.
-func (a *app) count(parked parkedJobs, failures []span) (count, error) {
-	c := count{jobs: len(a.enqueued), refused: a.refused, restarts: int(a.restarts.Load())}
+	parked := regexp.MustCompile(`"id": "([a-z-]+\d+)`).FindAllStringSubmatch(unacked, -1)
 	var all []time.Time
 	overtaken := time.Now() // the first run of any younger job
 	for _, name := range slices.Backward(a.enqueued) {
@@ -71,7 +104,7 @@ func (a *app) count(parked parkedJobs, failures []span) (count, error) {
 		switch {
 		case err != nil:
 			return count{}, err
-		case len(runs) == 0 && !parked.has(name):
+		case len(runs) == 0 && !slices.ContainsFunc(parked, func(match []string) bool { return match[1] == name }):
 			c.lost = append(c.lost, name)
 		case len(runs) == 0:
 			c.parked++

@@ -193,7 +193,6 @@ func (d *drill) strike(ctx context.Context, f fault) error {
 		sleep(ctx, time.Second)
 		return errors.Join(err, d.startNode(victim))
 	case timeout:
-		timeouts := d.route.timeouts()
 		return d.freeze(ctx, victim, timeouts[len(d.failures)%len(timeouts)]+overrun)
 	case freeze:
 		return d.freeze(ctx, victim, outage)

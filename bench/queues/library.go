@@ -1,11 +1,9 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -23,17 +21,14 @@ const (
 	// The programs and their protocol are those of tests/software/queues_test.go.
 	programs = "../tests/software/testdata"
 
-	// rqWorker runs RQ's settings. RQ's scheduler ends at a broken connection, and by default its
-	// worker replaces it only after ten minutes, so that it would meet only the first failure.
-	rqWorker = `import os, runpy, rq.worker, rq_jobs
-rq.worker.DEFAULT_MAINTENANCE_TASK_INTERVAL = 3
-runpy.run_path(os.environ["SETTINGS"], run_name="__main__")`
-
 	// scheduleDelay is how far ahead the programs schedule a job.
 	scheduleDelay = time.Second
 
 	// stalledAfter is how long workers may leave jobs waiting before their supervisor restarts them.
 	stalledAfter = 30 * time.Second
+
+	// hungAfter is how long a call may take before its caller counts as hung.
+	hungAfter = time.Minute
 )
 
 // library is a job queue, and how to run it.
@@ -47,8 +42,9 @@ type library struct {
 	trickle time.Duration
 	// schedules are the sorted sets in which scheduled jobs and retries wait.
 	schedules []string
-	// proxySettings is the file in testdata that connects the library through HAProxy.
-	proxySettings string
+	kinds     []string // The jobs have these kinds in turn.
+	// beat is the command line of a program that enqueues the job beatJob every few seconds, if any.
+	beat string
 }
 
 var libraries = [...]library{
@@ -56,19 +52,20 @@ var libraries = [...]library{
 		name: "Sidekiq", queue: "queue:default", db: 1, processes: 1, connections: 10, backlog: 160, trickle: 400 * time.Millisecond,
 		worker: "sidekiq --require ./sidekiq_jobs.rb --concurrency 10", producer: "ruby sidekiq_jobs.rb",
 		version:   "ruby -rsidekiq/version -e 'puts Sidekiq::VERSION'",
-		schedules: []string{"schedule", "retry"}, proxySettings: "sidekiq.rb",
+		schedules: []string{"schedule", "retry"}, kinds: []string{retriedKind, plainKind, scheduledKind, plainKind},
 	},
 	{
 		name: "Celery", queue: "celery", db: 2, processes: 1, connections: 1, backlog: 32, trickle: time.Second,
 		worker: "/usr/bin/python3 -m celery --app celery_jobs worker --concurrency 2", producer: "/usr/bin/python3 celery_jobs.py",
-		version:       "/usr/bin/python3 -c 'import celery; print(celery.__version__)'",
-		proxySettings: "celery.py",
+		version: `/usr/bin/python3 -c 'import celery, redis; print(celery.__version__, "with redis-py", redis.__version__)'`,
+		beat:    "/usr/bin/python3 -m celery --app celery_jobs beat",
+		kinds:   []string{retriedKind, plainKind, scheduledKind, chainKind, plainKind, chordKind, groupKind},
 	},
 	{
 		name: "RQ", queue: "rq:queue:default", db: 4, processes: 2, connections: 2, backlog: 6, trickle: 4 * time.Second,
-		worker: "/usr/bin/python3 -c '" + rqWorker + "'", producer: "/usr/bin/python3 rq_jobs.py",
+		worker: `/usr/bin/python3 -c 'import os, rq_jobs, runpy; runpy.run_path(os.environ["SETTINGS"], run_name="__main__")'`, producer: "/usr/bin/python3 rq_jobs.py",
 		version:   "/usr/bin/python3 -c 'import rq; print(rq.VERSION)'",
-		schedules: []string{"rq:scheduled:default"}, proxySettings: "rq.py",
+		schedules: []string{"rq:scheduled:default"}, kinds: []string{retriedKind, plainKind, scheduledKind, chainKind, chordKind},
 	},
 }
 
@@ -92,6 +89,7 @@ type app struct {
 	produced chan struct{} // closed when produce has returned; until then, it owns what follows
 	enqueued []string      // the acknowledged jobs, in their order
 	refused  int
+	hung     []string // the calls that have not ended
 }
 
 // The name of a job is its kind and its number.
@@ -99,12 +97,16 @@ const (
 	plainKind     = "busy"
 	scheduledKind = "busy-later"
 	retriedKind   = "busy-retry"
+	chainKind     = "busy-chain"
+	chordKind     = "busy-chord"
+	groupKind     = "busy-group"
+
+	beatJob = "beat"
+	// The producer enqueues lastJob only when its calls that wait for results have ended.
+	lastJob = "last"
 )
 
-func jobName(n int64) string {
-	kinds := [...]string{retriedKind, plainKind, scheduledKind, plainKind}
-	return fmt.Sprint(kinds[n%int64(len(kinds))], n)
-}
+func (l library) jobName(n int64) string { return fmt.Sprint(l.kinds[n%int64(len(l.kinds))], n) }
 
 func kindOf(job string) string { return strings.TrimRight(job, "0123456789") }
 
@@ -125,60 +127,28 @@ func (a *app) start(ctx context.Context, fail func(error)) error {
 	for range a.processes {
 		a.running.Go(func() { fail(a.supervise(ctx)) })
 	}
+	if a.beat == "" {
+		return nil
+	}
+	beat, err := rig.StartLogged(a.command(workerHost, a.beat), a.dir+".log")
+	if err != nil {
+		return err
+	}
+	a.running.Go(func() {
+		<-ctx.Done()
+		_ = beat.Kill() // it is a child of this process
+	})
 	return nil
 }
 
 func (a *app) command(h host, line string) *exec.Cmd {
-	cmd := a.store.network.Command(h, "sh", "-c", "exec "+line+` 2>> "$DONE.log"`)
+	cmd := a.store.network.Command(h, rig.Debian13("sh", "-c", "exec "+line+` 2>> "$DONE.log"`)...)
 	cmd.Dir = programs
 	cmd.Env = append(os.Environ(), "SETTINGS="+a.dir+".settings", "DONE="+a.dir, "PYTHONPATH=.", "PYTHONDONTWRITEBYTECODE=1",
-		"NODE=rediss://"+a.user()+":"+checklist.Password+"@"+proxyHost.Addr(sentinelPort),
-		"NODE_QUERY=?ssl_cert_reqs=required&ssl_ca_certs="+a.store.files.CA,
+		"NODE=", // only the settings name the store
 		"REDIS_PASSWORD="+checklist.Password, "REDIS_CA="+a.store.files.CA,
 		"SSL_CERT_FILE="+os.DevNull) // or redis-py parses all public authorities for each connection
 	return cmd
-}
-
-// produce enqueues one job after another. It does not repeat an enqueue that has failed.
-func (a *app) produce(ctx context.Context) error {
-	cmd := a.command(producerHost, a.producer)
-	in, err1 := cmd.StdinPipe()
-	out, err2 := cmd.StdoutPipe()
-	if err := errors.Join(err1, err2); err != nil {
-		return err
-	}
-	p, err := rig.Start(cmd)
-	if err != nil {
-		return err
-	}
-	kill := func() { _ = p.Kill() } // it is a child of this process
-	defer kill()
-	context.AfterFunc(ctx, kill)
-	for answers := bufio.NewScanner(out); !a.finished.Load(); {
-		n := a.asked.Add(1)
-		if _, err := io.WriteString(in, jobName(n)+"\n"); err != nil || !answers.Scan() {
-			return fmt.Errorf("the producer of %s has ended", a.name)
-		}
-		if answers.Text() == jobName(n) {
-			a.enqueued = append(a.enqueued, jobName(n))
-			a.newest.Store(n)
-		} else {
-			a.refused++
-		}
-		a.pace()
-	}
-	return nil
-}
-
-// pace waits until the next job is due.
-func (a *app) pace() {
-	for began := time.Now(); time.Since(began) < a.trickle && a.asked.Load() >= a.rushUntil.Load(); {
-		if a.busy.Load() {
-			time.Sleep(time.Second / time.Duration(a.backlog))
-			return
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
 }
 
 // supervise runs a worker, and starts it again when it has exited or generation has risen.
@@ -212,8 +182,8 @@ func (a *app) deploy(ctx context.Context) error {
 	})
 }
 
-func (a *app) hasRun(n int64) bool {
-	_, err := os.Stat(filepath.Join(a.dir, jobName(n)))
+func (a *app) hasRun(job string) bool {
+	_, err := os.Stat(filepath.Join(a.dir, job))
 	return err == nil
 }
 
@@ -221,10 +191,10 @@ func (a *app) hasRun(n int64) bool {
 // older jobs finish, and restarts workers that have stalled.
 func (a *app) awaitNewJob(ctx context.Context) error {
 	first, began, restarted := a.asked.Load()+1, time.Now(), false
-	a.rushUntil.Store(first + 1) // one of two jobs is plain
+	a.rushUntil.Store(first + 1) // a scheduled job alone would take longer
 	for ; ctx.Err() == nil; sleep(ctx, time.Second/4) {
 		for n := first; n <= a.newest.Load(); n++ {
-			if a.hasRun(n) {
+			if a.hasRun(a.jobName(n)) {
 				a.started = true
 				return nil
 			}

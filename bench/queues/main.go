@@ -1,6 +1,6 @@
-// Command queues counts the jobs that Sidekiq, Celery and RQ lose, delay and repeat when the master
-// fails or their workers are deployed, and measures what a job costs. All clusters follow the
-// production checklist.
+// Command queues counts the jobs that Sidekiq, Celery and RQ lose, record wrongly, delay and repeat
+// when the master fails or their workers are deployed, and the callers that hang. It also measures
+// what a job costs. All clusters follow the production checklist.
 //
 //	make bench-queues             # from the root of the repository
 //	make bench-queues ONLY=cost
@@ -19,7 +19,7 @@
 // The result is written to bench/results/queues.md, also after Ctrl-C. That page has one half for
 // cost and one for the other parts, and a run replaces only a half that it measures. A part that
 // breaks is named there and keeps its logs. So does a part in which a failure of the store loses a
-// job despite --redeliver.
+// job, gives it a wrong outcome or hangs a caller, despite --redeliver.
 package main
 
 import (
@@ -71,7 +71,7 @@ func main() {
 func parse(args []string, stderr io.Writer) (*options, error) {
 	o := new(options)
 	f := o.Flags("queues", "5 GiB", stderr)
-	f.StringVar(&o.before, "before", "../bin/raftcask-0.10", "the earlier release, for the part cost")
+	f.StringVar(&o.before, "before", "../bin/raftcask-0.11", "the earlier release, for the part cost")
 	f.TextVar(&o.only, "only", regexp.MustCompile(""), "a `regexp` for the parts: cost, return, or such as redeliver/haproxy/kill")
 	f.IntVar(&o.failures, "failures", 5, "failures in each part with --redeliver")
 	f.IntVar(&o.otherFailures, "other-failures", 2, "failures in each part without --redeliver, or with Redis")
@@ -176,14 +176,15 @@ func (r *report) runPart(ctx context.Context, name string, stdout io.Writer, wor
 	}
 }
 
-// brokenPromise names the jobs that failures of the store have lost despite --redeliver.
+// brokenPromise names the lost jobs, wrong outcomes and hung callers in failures of the store, despite
+// --redeliver.
 func (c *cell) brokenPromise() (err error) {
 	if c.system != redeliver || c.fault == deploy {
 		return nil
 	}
 	for i, count := range c.counts {
-		if len(count.lost) > 0 {
-			err = errors.Join(err, fmt.Errorf("%s has lost %v", libraries[i].name, count.lost))
+		if len(count.lost)+len(count.wrong)+len(count.hung) > 0 {
+			err = errors.Join(err, fmt.Errorf("%s: lost %q, wrong %q, hung %q", libraries[i].name, count.lost, count.wrong, count.hung))
 		}
 	}
 	return err

@@ -11,23 +11,27 @@ import (
 	"time"
 )
 
-func TestJobsAreCountedAsLostLateOrRepeated(t *testing.T) {
+func TestJobsAreCountedAsLostWrongLateOrRepeated(t *testing.T) {
 	start := time.Unix(100, 0)
 	a := &app{dir: t.TempDir(), enqueued: strings.Fields("busy1 busy12 busy-retry13 busy-later14 busy15 busy16 busy17 busy18")}
+	a.beat = "celery beat"
 	for name, runs := range map[string]string{
 		"busy-later14": "139.0\n", // scheduled, and so not late
 		"busy15":       "140.0\n", // late
 		"busy16":       "101.0\n",
 		"busy17":       "102.0\n107.5\n",
 		"busy18":       "150.0\n", // after a pause of all jobs
+		"wrong":        "busy16 has failed\nbusy16 is stored as FAILURE\nbusy99 was never acknowledged\n",
 	} {
 		if err := os.WriteFile(filepath.Join(a.dir, name), []byte(runs), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	parked := parkedJobs{unacked: `"argsrepr": "['busy12']"`, started: []string{"busy1", "busy-retry13"}}
-	got, err := a.count(parked, []span{{start, start.Add(10 * time.Second)}})
-	want := count{jobs: 8, lost: []string{"busy1"}, late: 1, parked: 2, twice: 1, pauses: []time.Duration{5500 * time.Millisecond}}
+	got, err := a.count(`{"id": "busy12"} {"id": "busy-retry13.a"}`, []span{{start, start.Add(10 * time.Second)}})
+	want := count{
+		jobs: 8, lost: []string{"busy1"}, wrong: []string{"busy16 has failed"}, hung: []string{"beat has stopped"},
+		late: 1, parked: 2, twice: 1, pauses: []time.Duration{5500 * time.Millisecond},
+	}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v: %v", got, want, err)
 	}
@@ -44,7 +48,7 @@ func TestBrokenPartLeavesTheOtherResults(t *testing.T) {
 	r.cells[2].counts[0] = count{twice: 1, pauses: make([]time.Duration, 2)}
 	for _, want := range []string{
 		"**Failed:** plain/sentinels/kill: no master",
-		"| **0** in 50 failures | 0 in 50: met |",
+		"| **0 / 0 / 0** in 50 failures | 0 in 50: met |",
 		"| **1.20** | 1: missed |",
 		"| Sidekiq | kill -9 | ran twice | 0.50 | 12.00 |",
 	} {
@@ -63,7 +67,7 @@ func TestDeploysAreCountedApartFromFailuresOfTheStore(t *testing.T) {
 	kills, deploys := r.cells[0], r.cells[1]
 	deploys.counts[2] = count{jobs: 90, lost: []string{"busy1"}, pauses: make([]time.Duration, 10)}
 	kills.counts[2] = count{pauses: make([]time.Duration, 45)}
-	for _, want := range []string{"| **0** in 45 failures | 0 in 50: too few failures |", "| RQ | HAProxy | with `--redeliver` | 10 | 90 | **1** |"} {
+	for _, want := range []string{"| **0 / 0 / 0** in 45 failures | 0 in 50: too few failures |", "| RQ | HAProxy | with `--redeliver` | 10 | 90 | **1** |"} {
 		if text := r.markdown(""); !strings.Contains(text, want) {
 			t.Errorf("%q is not in\n%s", want, text)
 		}
@@ -92,6 +96,9 @@ func TestManualNamesTheServersOfTheNetwork(t *testing.T) {
 		t.Errorf("HAProxy does not listen on its host: %v\n%s", err, config)
 	}
 	for _, l := range libraries {
+		if code, err := viaHAProxy.settings(l); !strings.Contains(code, proxyHost.IP()) {
+			t.Errorf("the settings for %s do not name HAProxy: %v", l.name, err)
+		}
 		code, err := viaSentinels.settings(l)
 		for _, want := range []string{host(0).IP(), sentinelPort, "mymaster", "REDIS_CA", "REDIS_PASSWORD"} {
 			if !strings.Contains(code, want) {

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/raftcask/raftcask/bench/internal/testbed"
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // The parts cost and return use plain clients: a library would add its retries and processor time.
@@ -26,13 +27,14 @@ const (
 func startPlain(ctx context.Context, o *options, s system, dir string, port int) (*testbed.Cluster, error) {
 	setup := testbed.Options{
 		Bin: o.Bin, Dir: filepath.Join(dir, s.name), Port: port, WithoutRedelivery: s == plain,
-		Secured: true, Prefixes: []string{"queue:", "schedule", "limit"},
+		Secured: true, Prefixes: []string{"queue:", "schedule", "limit", "rq:"},
 	}
 	switch s {
 	case before:
 		setup.Bin = o.before
 	case sentinel:
 		setup.System, setup.Bin, setup.Flags = testbed.Redis, "redis-server", []string{"--appendfsync", "everysec"}
+		setup.Wrapper = func(string) []string { return rig.Debian13() }
 	}
 	c, err := testbed.Start(ctx, setup)
 	if err != nil {

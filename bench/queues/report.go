@@ -13,6 +13,7 @@ import (
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/bench/internal/program"
+	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/internal/rig/checklist"
 )
 
@@ -38,13 +39,19 @@ func newReport(ctx context.Context, o *options) *report {
 	r := &report{options: o, cells: o.cells()}
 	r.head = fmt.Sprintf("%v\n- `%s` as the [checklist](../../docs/production.md) says: TLS, restricted users, and `--redeliver '%s'`.\n"+
 		"- `%s`, with TLS, the same users, two replicas and `appendfsync everysec`.\n",
-		m, machine.Output(ctx, o.Bin, "version"), checklist.Redeliver, machine.Output(ctx, "redis-server", "--version"))
+		m, machine.Output(ctx, o.Bin, "version"), checklist.Redeliver, outputIn13(ctx, "redis-server --version"))
 	r.beforeVersion = machine.Output(ctx, o.before, "version")
 	for _, l := range libraries {
 		r.versions += fmt.Sprintf("- %s %s. Connections that pop: %d. Backlog before a failure: %d jobs. Otherwise one job every %v.\n",
-			l.name, machine.Output(ctx, "sh", "-c", l.version), l.connections, l.backlog, l.trickle)
+			l.name, outputIn13(ctx, l.version), l.connections, l.backlog, l.trickle)
 	}
 	return r
+}
+
+// outputIn13 returns what a command line prints in Debian 13.
+func outputIn13(ctx context.Context, line string) string {
+	command := rig.Debian13("sh", "-c", line)
+	return machine.Output(ctx, command[0], command[1:]...)
 }
 
 // costHeading divides the page into its halves.
@@ -114,11 +121,13 @@ func (r *report) writeTargets(w io.Writer) {
 	fmt.Fprint(w, "\n| with `--redeliver` | measured | target |\n|---|---:|---|\n")
 	for i, l := range libraries {
 		if c := r.total(i, redeliver, storeFaults...); len(c.pauses) > 0 {
-			verdict := program.Verdict(len(c.lost) == 0)
-			if len(c.lost) == 0 && len(c.pauses) < 50 {
+			faults := len(c.lost) + len(c.wrong) + len(c.hung)
+			verdict := program.Verdict(faults == 0)
+			if faults == 0 && len(c.pauses) < 50 {
 				verdict = "too few failures"
 			}
-			fmt.Fprintf(w, "| jobs lost, %s | **%d** in %d failures | 0 in 50: %s |\n", l.name, len(c.lost), len(c.pauses), verdict)
+			fmt.Fprintf(w, "| jobs lost / wrong outcomes / hung callers, %s | **%d / %d / %d** in %d failures | 0 in 50: %s |\n",
+				l.name, len(c.lost), len(c.wrong), len(c.hung), len(c.pauses), verdict)
 		}
 	}
 	repeats := func(name string, twice, connections, kills int) {
@@ -141,39 +150,40 @@ func (r *report) writeTargets(w io.Writer) {
 const method = `
 ## Real libraries
 
-- The libraries share one store. Through Sentinels, they run the [manual's settings](../../docs/queues.md#settings). Through the
-  [manual's HAProxy](../../docs/clients.md#load-balancer-haproxy), they have one URL, and time out after 4 s, before the health check acts.
-  There, all jobs of RQ have retries, as the manual asks.
+- The libraries share one store. They run the [manual's settings](../../docs/queues.md#settings), through Sentinels or through the
+  [manual's HAProxy](../../docs/clients.md#load-balancer-haproxy). They, Redis and HAProxy are those of Debian 13. Each worker of RQ has one queue.
 - A supervisor restarts workers that exit, or that run no job for %v. Up to %d stores run side by side.
 - Each server, the proxy, the producers and the workers have a network namespace on this machine. The round trip between servers is %v.
-- A quarter of the jobs are scheduled, and a quarter fail once and are retried. Sidekiq polls for them every 0.2 s, and has a backlog of due
-  jobs at each failure. RQ's workers look for a dead scheduler every 3 s, instead of every ten minutes.
+- Jobs are plain, scheduled, or fail once and are retried. Sidekiq polls for them every 0.2 s, and has a backlog of due jobs at each failure.
+  Celery also runs chains, groups, chords and beat, and its producer waits for all results. RQ also runs jobs with one or two dependencies.
 - A job takes 10 to 30 ms. When the master fails, the workers have a backlog, and the producers add up to as much again each second. Then
   they slow down, and a pause that is shorter than their interval does not show. Faster producers would lose more jobs on a Redis that is cut off.
 - A fault strikes the master, or behind HAProxy the master and a follower in turn. A killed master starts again when it has a successor.
-  The shorter freeze lasts %v longer than a timeout of the workers: through Sentinels, those of 7, 5 and 8 s in turn.
+  The shorter freeze lasts %v longer than a timeout of the libraries: those of 5, 15, 3 and 8 s in turn.
 - In a cut, the workers stay with the majority, and producers that use Sentinels stay with the master. A rolling restart sends SIGTERM to each
   server, to the master last, and starts it again at once.
 - Redis has three Sentinels with ` + "`down-after-milliseconds 3000`" + `, which are never killed or frozen. A shorter timeout would shorten
   its pauses, and ` + "`min-replicas-to-write`" + ` would limit its losses in a cut.
 - Only acknowledged jobs count. A plain job is *late* if it finishes more than %v after a younger one, as a job does that has returned.
-  A job is *parked* if it is still in the store, and waits for Celery's visibility timeout of an hour, or for RQ's cleanup of started jobs.
-  Repeats after those times are not counted.
+  A job is *parked* if it is still in the store, and waits for Celery's visibility timeout of an hour. Repeats after that time are not counted.
+- An outcome is *wrong* if a job has run, and its library has stored another state or result, or has called its error handler. So it is if RQ
+  has kept a note that would later fail the job, and if a chord has sent its callback twice, or with the wrong results.
+- A caller has *hung* if an enqueue or a wait for a result has not ended after %v, or if beat has stopped.
 - A *pause* is the longest time in a failure in which no job finishes.
 - The systems meet different numbers of failures.
 `
 
 func (r *report) writeLibraries(w io.Writer) {
-	fmt.Fprintf(w, method, stalledAfter, r.parallel, trip, overrun, lateAfter)
+	fmt.Fprintf(w, method, stalledAfter, r.parallel, trip, overrun, lateAfter, hungAfter)
 	row := func(title, through string, s system, c count) {
 		if len(c.pauses) > 0 {
-			fmt.Fprintf(w, "| %s | %s | %s | %d | %d | **%d** | %d | %d | %d | %.1f s | %.1f s | %d | %d |\n", title, through, s.title, len(c.pauses),
-				c.jobs, len(c.lost), c.late, c.parked, c.twice, median(c.pauses).Seconds(), slices.Max(c.pauses).Seconds(), c.refused, c.restarts)
+			fmt.Fprintf(w, "| %s | %s | %s | %d | %d | **%d** | **%d** | **%d** | %d | %d | %d | %.1f s | %.1f s | %d | %d |\n", title, through, s.title, len(c.pauses),
+				c.jobs, len(c.lost), len(c.wrong), len(c.hung), c.late, c.parked, c.twice, median(c.pauses).Seconds(), slices.Max(c.pauses).Seconds(), c.refused, c.restarts)
 		}
 	}
 	for i, l := range libraries {
-		fmt.Fprintf(w, "\n### %s\n\n| fault | through | system | failures | jobs | never ran | late | parked | ran twice "+
-			"| pause, median | longest | failed enqueues | restarts of workers |\n|---|---|---|%s\n", l.name, strings.Repeat("---:|", 10))
+		fmt.Fprintf(w, "\n### %s\n\n| fault | through | system | failures | jobs | never ran | wrong outcome | hung | late | parked | ran twice "+
+			"| pause, median | longest | failed enqueues | restarts of workers |\n|---|---|---|%s\n", l.name, strings.Repeat("---:|", 12))
 		for _, c := range r.cells {
 			if c.fault != deploy {
 				row(c.fault.title, c.route.title, c.system, c.counts[i])
@@ -202,6 +212,8 @@ func (r *report) writeRedisWins(w io.Writer) {
 				compare(what, float64(redis)/float64(len(theirs.pauses)), float64(raftcask)/float64(len(ours.pauses)), 0)
 			}
 			mean("never ran", len(theirs.lost), len(ours.lost))
+			mean("wrong outcome", len(theirs.wrong), len(ours.wrong))
+			mean("hung", len(theirs.hung), len(ours.hung))
 			mean("late", theirs.late, ours.late)
 			mean("parked", theirs.parked, ours.parked)
 			mean("ran twice", theirs.twice, ours.twice)
@@ -220,14 +232,14 @@ func (r *report) writeDeploys(w io.Writer) {
 	for i, l := range libraries {
 		for _, cell := range r.cells {
 			if c := cell.counts[i]; cell.fault == deploy && len(c.pauses) > 0 {
-				rows += fmt.Sprintf("| %s | %s | %s | %d | %d | **%d** | %d | %d |\n",
-					l.name, cell.route.title, cell.system.title, len(c.pauses), c.jobs, len(c.lost), c.parked, c.twice)
+				rows += fmt.Sprintf("| %s | %s | %s | %d | %d | **%d** | **%d** | %d | %d |\n",
+					l.name, cell.route.title, cell.system.title, len(c.pauses), c.jobs, len(c.lost), len(c.wrong), c.parked, c.twice)
 			}
 		}
 	}
 	if rows != "" {
 		fmt.Fprint(w, "\n## Deploys\n\nAll workers get SIGTERM while they have a backlog, and start again when they have ended. The store stays healthy.\n\n"+
-			"| library | through | system | deploys | jobs | never ran | parked | ran twice |\n|---|---|---|---:|---:|---:|---:|---:|\n", rows)
+			"| library | through | system | deploys | jobs | never ran | wrong outcome | parked | ran twice |\n|---|---|---|---:|---:|---:|---:|---:|---:|\n", rows)
 	}
 }
 

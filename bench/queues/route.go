@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/internal/rig/checklist"
 )
 
@@ -18,27 +19,26 @@ var (
 	viaHAProxy   = route{"haproxy", "HAProxy"}
 )
 
-// timeouts returns after how long the libraries give up a command.
-func (r route) timeouts() []time.Duration {
-	if r == viaHAProxy {
-		// The health check ends the connections to a frozen node after 5 to 6 s, so a longer timeout
-		// would never expire. The manual names none for a proxy; this one is set in testdata.
-		return []time.Duration{4 * time.Second}
-	}
-	return []time.Duration{
-		7 * time.Second, // Sidekiq's pops
-		5 * time.Second, // Sidekiq's other commands, and Celery
-		8 * time.Second, // RQ
-	}
+// timeouts says after how long the libraries give up a command.
+var timeouts = []time.Duration{
+	5 * time.Second,  // Sidekiq's pops, and Celery
+	15 * time.Second, // RQ's workers
+	3 * time.Second,  // Sidekiq's other commands
+	8 * time.Second,  // RQ's producers
 }
 
 // settings returns the code that connects a library.
 func (r route) settings(l library) (string, error) {
-	if r == viaHAProxy {
-		code, err := os.ReadFile("queues/testdata/" + l.proxySettings)
-		return string(code), err
+	code, err := printed("queues.md", "(?s)\n### "+l.name+" .*?```\\w+\n(.*?)```")
+	if err != nil || r == viaSentinels {
+		return code, err
 	}
-	return printed("queues.md", "(?s)\n### "+l.name+" .*?```\\w+\n(.*?)```")
+	diff, err := printed("queues.md", "(?s)\n### Behind a load balancer\n.*?```diff\n(.*?)```")
+	if err != nil {
+		return "", err
+	}
+	code, err = rig.ApplyDiff(code, diff, l.name)
+	return strings.ReplaceAll(code, "10.0.0.10", proxyHost.IP()), err
 }
 
 // proxyConfig returns the manual's configuration of HAProxy, for nodes with TLS.

@@ -125,7 +125,7 @@ func (s *store) startProxy(ctx context.Context) error {
 	if err := os.WriteFile(path, []byte(config), 0o600); err != nil {
 		return err
 	}
-	s.proxy, err = rig.StartLogged(s.network.Command(proxyHost, "haproxy", "-n", "1000", "-f", path), s.path(proxyHost, ".log"))
+	s.proxy, err = rig.StartLogged(s.network.Command(proxyHost, rig.Debian13("haproxy", "-n", "1000", "-f", path)...), s.path(proxyHost, ".log"))
 	if err != nil {
 		return err
 	}
@@ -161,13 +161,13 @@ func (s *store) prepareRedis(h host) error {
 	if err != nil {
 		return err
 	}
-	cmd := s.network.Command(h, "redis-server", s.path(h, "-sentinel.conf"), "--sentinel")
+	cmd := s.network.Command(h, rig.Debian13("redis-server", s.path(h, "-sentinel.conf"), "--sentinel")...)
 	s.sentinels[h], err = rig.StartLogged(cmd, s.path(h, "-sentinel.log"))
 	return err
 }
 
 func (s *store) startNode(h host) (err error) {
-	args := []string{"redis-server", s.path(h, ".conf"), "--dir", s.path(h, "")}
+	args := rig.Debian13("redis-server", s.path(h, ".conf"), "--dir", s.path(h, ""))
 	if s.system != sentinel {
 		args = slices.Concat([]string{
 			s.bin, "serve", "--id", fmt.Sprint("n", h+1), "--data", s.path(h, ""),

@@ -141,7 +141,7 @@ func (d *drill) startHAProxy(name string, h netns.Host, config string) error {
 	if err := os.WriteFile(path, []byte(config), 0o600); err != nil {
 		return err
 	}
-	p, err := rig.StartLogged(d.network.Command(h, "haproxy", "-db", "-n", "200", "-f", path), path+".log")
+	p, err := rig.StartLogged(d.network.Command(h, rig.Debian13("haproxy", "-db", "-n", "200", "-f", path)...), path+".log")
 	if err != nil {
 		return err
 	}
@@ -149,10 +149,13 @@ func (d *drill) startHAProxy(name string, h netns.Host, config string) error {
 	return nil
 }
 
-// environment inherits only PATH, because the libraries read variables such as HTTPS_PROXY.
+// environment inherits only what finds the programs, because the libraries read variables such as HTTPS_PROXY.
 func (d *drill) environment(forConsul string) []string {
 	files := d.cluster.Files()
-	env := []string{"PATH=" + os.Getenv("PATH"), "BALANCER=" + balancerHost.Addr("7379")}
+	env := []string{"BALANCER=" + balancerHost.Addr("7379")}
+	for _, name := range []string{"PATH", "HOME", "XDG_CACHE_HOME"} {
+		env = append(env, name+"="+os.Getenv(name))
+	}
 	for _, prefix := range []string{"REDIS", "ETCD"} {
 		env = append(env, prefix+"_USER="+checklist.User, prefix+"_PASSWORD="+checklist.Password, prefix+"_CA="+files.CA)
 	}

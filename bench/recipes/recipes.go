@@ -12,6 +12,8 @@ import (
 	"text/template"
 
 	_ "github.com/redis/rueidis" // keeps it in go.mod, for testdata/clients.go.tmpl
+
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // recipe is a section of the manual that sets a client up.
@@ -48,7 +50,7 @@ func (r recipe) command(dir string, as role) []string {
 	if r.script == "" {
 		return []string{filepath.Join(dir, goProgram), string(as), r.name}
 	}
-	return []string{r.interpreter, filepath.Join(dir, r.script), string(as)}
+	return rig.Debian13(r.interpreter, filepath.Join(dir, r.script), string(as))
 }
 
 // readRecipes returns the code of all recipes, by their names.

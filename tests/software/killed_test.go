@@ -41,9 +41,6 @@ func TestJobsOfKilledWorkersRunAgainWithThePrintedSettings(t *testing.T) {
 	for _, q := range f.queues {
 		f.killWorkerDuringJob(q)
 		q.startWorker(q.queueProgram.worker)
-		if q.name == "RQ" {
-			q.start(q.command(q.queueProgram.producer+" recover", os.Stderr))
-		}
 	}
 	killed := time.Now()
 	f.each("kill -9 of the whole worker", f.queues, func(q *queueRun) error {

@@ -18,6 +18,8 @@ import (
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // queueProgram is a job queue with a real worker. Both of its commands run in testdata, with the
@@ -30,20 +32,26 @@ import (
 //
 //	retry   fails once
 //	later   is scheduled
+//	chain   follows another job; not in Sidekiq
+//	chord   follows several other jobs; not in Sidekiq
+//	group   is enqueued together with another job; only in Celery
 //	busy    waits while DONE has a file "hold", and then takes 10 to 30 ms
 //	stuck   in its first run, works for 2 s, writes its process id to NAME.pid, and hangs
 //
-// "busy" may be followed by one of the first two. bench/queues runs these programs too.
+// "busy" may be followed by one of the words above it. With the argument "check", the producer reads
+// the names of jobs that have run, and adds those with a wrong outcome to the file DONE/wrong. Workers
+// add to that file too. bench/queues runs these programs as well.
 type queueProgram struct {
 	name             string
 	db               int // of its queue
 	worker, producer string
+	system           system
 }
 
 var queuePrograms = []queueProgram{
-	{"Sidekiq", 1, "sidekiq --require ./sidekiq_jobs.rb --concurrency 4", "ruby sidekiq_jobs.rb"},
-	{"Celery", 2, "/usr/bin/python3 -m celery --app celery_jobs worker --concurrency 2", "/usr/bin/python3 celery_jobs.py"},
-	{"RQ", 4, "rq worker --with-scheduler --url $NODE/4$NODE_QUERY", "/usr/bin/python3 rq_jobs.py"},
+	{name: "Sidekiq", db: 1, worker: "sidekiq --require ./sidekiq_jobs.rb --concurrency 4", producer: "ruby sidekiq_jobs.rb"},
+	{name: "Celery", db: 2, worker: "/usr/bin/python3 -m celery --app celery_jobs worker --concurrency 2", producer: "/usr/bin/python3 celery_jobs.py"},
+	{name: "RQ", db: 4, worker: "rq worker --with-scheduler --url $NODE/4$NODE_QUERY", producer: "/usr/bin/python3 rq_jobs.py"},
 }
 
 // user returns the name of the program's user in docs/queues.md.
@@ -146,12 +154,27 @@ func (r *queueRun) startAt(addr string) {
 }
 
 func (r *queueRun) command(line string, log *os.File) *exec.Cmd {
-	cmd := exec.CommandContext(r.t.Context(), "sh", "-c", "exec "+line)
+	cmd := commandIn(r.t.Context(), r.system, "sh", "-c", "exec "+line)
 	cmd.Dir, cmd.Stderr = "testdata", log
 	cmd.Env = append(os.Environ(), "NODE=redis://"+r.addr, "DONE="+r.dir, "PYTHONDONTWRITEBYTECODE=1")
 	cmd.Env = append(cmd.Env, r.env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	return cmd
+}
+
+// system says whose libraries a program uses.
+type system string
+
+const (
+	debian13 system = ""          // the manual describes these
+	debian12 system = "Debian 12" // this machine's own
+)
+
+func commandIn(ctx context.Context, s system, args ...string) *exec.Cmd {
+	if s == debian13 {
+		args = rig.Debian13(args...)
+	}
+	return exec.CommandContext(ctx, args[0], args[1:]...)
 }
 
 func (r *queueRun) start(cmd *exec.Cmd) *process {
@@ -189,6 +212,7 @@ var (
 	allKinds  = []string{"plain", "retry", "plain", "later", "plain"}
 	plainKind = allKinds[:1]
 	busyKind  = []string{"busy"}
+	busyKinds = []string{"busy", "busy-chain", "busy", "busy-chord", "busy-group"}
 )
 
 // produce enqueues n jobs. It stays a few jobs ahead of the worker, which is therefore busy.
@@ -229,6 +253,25 @@ func (r *queueRun) finish() error {
 	err := r.in.Close()
 	<-r.producer.done
 	return errors.Join(err, r.producer.err)
+}
+
+// checkOutcomes waits until the library has stored the right outcome for each job.
+func (r *queueRun) checkOutcomes() error {
+	path := filepath.Join(r.dir, "wrong")
+	if noted, err := os.ReadFile(path); err == nil {
+		return fmt.Errorf("wrong outcomes:\n%s", noted)
+	}
+	ctx, cancel := context.WithTimeout(r.t.Context(), testTimeout)
+	defer cancel()
+	return poll(ctx, func() error {
+		check := r.command(r.queueProgram.producer+" check", os.Stderr)
+		check.Stdin = strings.NewReader(strings.Join(r.enqueued, "\n"))
+		err := check.Run()
+		if found, _ := os.ReadFile(path); len(found) > 0 { // a job may still be running
+			return errors.Join(fmt.Errorf("wrong outcomes:\n%s", found), os.Remove(path))
+		}
+		return err
+	})
 }
 
 // await waits until the worker has done the jobs.

@@ -15,6 +15,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // TestWorkersWithThePrintedSettingsOutliveTheirMachine loses the leader, which is also the first
@@ -47,11 +49,12 @@ func TestWorkersWithThePrintedSettingsOutliveTheirMachine(t *testing.T) {
 }
 
 // TestBusyWorkersLoseNoJobWhenTheirNodeIsKilled kills the leader, to which the printed settings
-// connect all workers, while they work off a backlog. Jobs may run twice.
+// connect all workers, while they work off a backlog. Jobs may run twice, but each must
+// have the right outcome.
 func TestBusyWorkersLoseNoJobWhenTheirNodeIsKilled(t *testing.T) {
 	t.Parallel()
 	const kills = 3
-	backlogs := map[string]int{"Sidekiq": 200, "Celery": 30, "RQ": 6}
+	backlogs := map[string]int{"Sidekiq": 200, "Celery": 15, "RQ": 5}
 	c := startChecklistCluster(t)
 	f := &fleet{t: t}
 	f.own, _ = c.findRoles()
@@ -79,6 +82,31 @@ func TestBusyWorkersLoseNoJobWhenTheirNodeIsKilled(t *testing.T) {
 		return f.poll(func(context.Context) error { return q.command(q.queueProgram.producer+" restore", os.Stderr).Run() })
 	})
 	f.each("the end", f.queues, func(q *queueRun) error { return q.await(q.enqueued) })
+	f.each("the outcomes", f.queues, (*queueRun).checkOutcomes)
+}
+
+// TestEarlierVersionsRunTheirJobsAcrossAFailover uses the libraries of Debian 12, with the changes
+// that docs/queues.md has for them.
+func TestEarlierVersionsRunTheirJobsAcrossAFailover(t *testing.T) {
+	t.Parallel()
+	c := startChecklistCluster(t)
+	f := &fleet{t: t}
+	f.own, _ = c.findRoles()
+	diff, err := os.ReadFile(printedSettings(t, "queues.md", "Earlier", nil))
+	mustSucceed(t, err)
+	for _, p := range queuePrograms {
+		path := printedSettings(t, "queues.md", p.name, c.addrs)
+		settings, err1 := os.ReadFile(path)
+		changed, err2 := rig.ApplyDiff(string(settings), string(diff), p.name)
+		mustSucceed(t, errors.Join(err1, err2, os.WriteFile(path, []byte(changed), 0o600)))
+		p.system = debian12
+		f.queues = append(f.queues, c.startQueue(p.withSettings(path), c.addrs[0]))
+	}
+	f.each("the start", f.queues, func(q *queueRun) error { return q.produce(3, plainKind) })
+	f.idle("kill -9 of the leader", func() { f.restart(f.own, syscall.SIGKILL) })
+	f.each("all kinds of jobs", f.queues, func(q *queueRun) error {
+		return errors.Join(q.produce(4, []string{"later", "retry", "chain", "chord"}), q.await(q.enqueued), q.checkOutcomes())
+	})
 }
 
 // holdBacklog waits until the worker takes jobs. Then it makes the file "hold", and enqueues n jobs.
@@ -90,7 +118,7 @@ func (f *fleet) holdBacklog(q *queueRun, n int) error {
 	return errors.Join(
 		q.await(q.enqueued[len(q.enqueued)-1:]),
 		os.WriteFile(filepath.Join(q.dir, "hold"), nil, 0o600),
-		f.poll(func(context.Context) error { return q.produce(n, busyKind) }))
+		f.poll(func(context.Context) error { return q.produce(n, busyKinds) }))
 }
 
 // withPrintedSettings returns the program as docs/queues.md sets it up.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"os/exec"
 	"slices"
 	"testing"
 
@@ -47,7 +46,7 @@ func sentinelPorts(t *testing.T, node *goredis.Client, addrs []string) []string 
 }
 
 // TestSetUpsOfTheManualFindTheMaster runs the code of docs/clients.md, while the first Sentinel is
-// down.
+// down. It uses the libraries of Debian 13, and those of Debian 12.
 func TestSetUpsOfTheManualFindTheMaster(t *testing.T) {
 	t.Parallel()
 	addrs := startCluster(t)
@@ -60,11 +59,13 @@ func TestSetUpsOfTheManualFindTheMaster(t *testing.T) {
 	reader := goredis.NewClient(&goredis.Options{Addr: addrs[0], Password: "secret"})
 	defer reader.Close()
 	for language, interpreter := range map[string]string{"Python": "/usr/bin/python3", "Ruby": "ruby", "PHP": "php"} {
-		cmd := exec.CommandContext(t.Context(), interpreter, printedSettings(t, "clients.md", language, ports))
-		cmd.Env = append(cmd.Environ(), "REDIS_PASSWORD=secret")
-		out, err := cmd.CombinedOutput()
-		if err := errors.Join(err, reader.GetDel(t.Context(), "visits").Err()); err != nil {
-			t.Errorf("%s: %v\n%s", language, err, out)
+		for _, s := range []system{debian13, debian12} {
+			cmd := commandIn(t.Context(), s, interpreter, printedSettings(t, "clients.md", language, ports))
+			cmd.Env = append(cmd.Environ(), "REDIS_PASSWORD=secret")
+			out, err := cmd.CombinedOutput()
+			if err := errors.Join(err, reader.GetDel(t.Context(), "visits").Err()); err != nil {
+				t.Errorf("%s %s: %v\n%s", language, s, err, out)
+			}
 		}
 	}
 }

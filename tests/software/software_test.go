@@ -9,7 +9,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -80,8 +79,8 @@ const testTimeout = time.Minute
 func (s *software) test(t *testing.T, addrs []string) string {
 	t.Helper()
 	if s.use == nil {
-		if out, err := exec.Command(s.probe[0], s.probe[1:]...).CombinedOutput(); err != nil {
-			t.Fatalf("not installed (on Debian: apt-get install %s): %v\n%s", s.packages, err, out)
+		if out, err := commandIn(t.Context(), debian13, s.probe...).CombinedOutput(); err != nil {
+			t.Fatalf("make deps has not installed %s: %v\n%s", s.packages, err, out)
 		}
 	}
 	for _, addr := range addrs {
@@ -126,7 +125,7 @@ func (s *software) run(ctx context.Context, addrs []string) (version string, err
 	if s.use != nil {
 		return moduleVersion(s.name), s.use(ctx, addrs)
 	}
-	cmd := exec.CommandContext(ctx, s.program[0], slices.Concat(s.program[1:], addrs)...)
+	cmd := commandIn(ctx, debian13, slices.Concat(s.program, addrs)...)
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
@@ -197,7 +196,7 @@ func startPatroni(t *testing.T, addr, ca string) (check func()) {
 	t.Helper()
 	resp := netip.MustParseAddrPort(addr)
 	web, token := fmt.Sprintf("%v:%d", resp.Addr(), resp.Port()+1000), checklist.User+":"+checklist.Password
-	cmd := exec.CommandContext(t.Context(), "/usr/bin/python3", "testdata/patronileader.py", web, ca, token)
+	cmd := commandIn(t.Context(), debian13, "/usr/bin/python3", "testdata/patronileader.py", web, ca, token)
 	cmd.Env = slices.DeleteFunc(cmd.Environ(), func(v string) bool { return strings.HasPrefix(v, "CONSUL_") })
 	var stderr strings.Builder
 	cmd.Stderr = &stderr

@@ -8,6 +8,7 @@ import sys
 import time
 
 from patroni.dcs.consul import Consul
+from patroni.postgresql.mpp import get_mpp
 from patroni.version import __version__
 
 TTL = 8
@@ -15,7 +16,7 @@ TTL = 8
 
 def member(name):
     return Consul({"name": name, "scope": "pg", "namespace": "/service", "host": sys.argv[1],
-                   "ttl": TTL, "loop_wait": 1, "retry_timeout": 20})
+                   "ttl": TTL, "loop_wait": 1, "retry_timeout": 20}, get_mpp({}))
 
 
 a, b = member("a"), member("b")
@@ -27,19 +28,19 @@ for m in a, b:
 assert a.attempt_to_acquire_leader() and not b.attempt_to_acquire_leader()
 cluster = b.get_cluster()
 assert cluster.leader.name == "a" and len(cluster.members) == 2, cluster
-b.watch(cluster.leader.index, 1)  # the first call always returns at once
-assert not b.watch(cluster.leader.index, 1), "a change that was none"
+b.watch(cluster.leader.version, 1)  # the first call always returns at once
+assert not b.watch(cluster.leader.version, 1), "a change that was none"
 
-a.get_cluster()
+seen = a.get_cluster()
 os.kill(int(sys.argv[2]), signal.SIGKILL)
-assert a.update_leader(1), "the primary would demote itself"
+assert a.update_leader(seen, 1), "the primary would demote itself"
 assert not b.attempt_to_acquire_leader()
 renewed = time.monotonic()
-assert a.update_leader(2)
+assert a.update_leader(seen, 2)
 assert b.get_cluster().leader.name == "a"
 
 # Now a falls silent. It counts on its lock for the whole TTL.
-while not b.watch(cluster.leader.index, 2):
+while not b.watch(cluster.leader.version, 2):
     assert b.refresh_session() is False, "b has lost its session"
     assert time.monotonic() < renewed + 60, "the lock does not end"
 assert time.monotonic() - renewed >= TTL, "there could be two primaries"

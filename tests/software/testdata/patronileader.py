@@ -8,6 +8,7 @@ import select
 import sys
 
 from patroni.dcs.consul import Consul
+from patroni.postgresql.mpp import get_mpp
 
 # The test shows this log if Patroni gives up. It has each failed try.
 logging.basicConfig(format="%(asctime)s %(message)s")
@@ -17,7 +18,7 @@ logging.getLogger("patroni.utils").setLevel(logging.DEBUG)
 def member(name):
     return Consul({"name": name, "scope": "pg", "namespace": "/service", "host": sys.argv[1],
                    "scheme": "https", "verify": True, "cacert": sys.argv[2], "token": sys.argv[3],
-                   "ttl": 30, "loop_wait": 10, "retry_timeout": 10})
+                   "ttl": 30, "loop_wait": 10, "retry_timeout": 10}, get_mpp({}))
 
 
 primary, replica = member("primary"), member("replica")
@@ -25,8 +26,9 @@ assert primary.attempt_to_acquire_leader()
 print("leads", flush=True)
 while True:
     ended = select.select([sys.stdin], [], [], 0.2)[0]
-    assert primary.get_cluster().leader.name == "primary", "the primary has lost its lock"
-    assert primary.update_leader(1), "the primary would demote itself"
+    cluster = primary.get_cluster()
+    assert cluster.leader.name == "primary", "the primary has lost its lock"
+    assert primary.update_leader(cluster, 1), "the primary would demote itself"
     if ended:
         break
 assert not replica.attempt_to_acquire_leader()

@@ -19,7 +19,10 @@ class HeldPoller < Sidekiq::Scheduled::Enq
     super unless held?
   end
 end
-Sidekiq.configure_server { |config| config.options.merge!(poll_interval_average: 0.2, scheduled_enq: HeldPoller) }
+Sidekiq.configure_server do |config|
+  options = config.respond_to?(:options) ? config.options : config # Sidekiq 6 and 7
+  options.merge!(poll_interval_average: 0.2, scheduled_enq: HeldPoller)
+end
 
 class Job
   include Sidekiq::Worker
@@ -44,12 +47,16 @@ class Job
   end
 end
 
-if $PROGRAM_NAME == __FILE__
+if $PROGRAM_NAME == __FILE__ && ARGV == ["check"]
+  dead = Sidekiq::DeadSet.new.map { |job| job.args.first } & $stdin.read.split
+  dead.each { |id| File.write(File.join(ENV["DONE"], "wrong"), "#{id} is among the dead jobs\n", mode: "a") }
+elsif $PROGRAM_NAME == __FILE__
   $stdout.sync = true
+  Sidekiq.logger.reopen($stderr)
   $stdin.each_line(chomp: true) do |id|
     id.include?("later") ? Job.perform_in(1, id) : Job.perform_async(id)
     puts id
-  rescue Redis::BaseError, OpenSSL::SSL::SSLError, SystemCallError => e
+  rescue StandardError => e
     puts "failed: #{e.inspect}"
   end
 
@@ -60,6 +67,6 @@ if $PROGRAM_NAME == __FILE__
     response = Rack::MockRequest.new(Sidekiq::Web).get(page, session)
     raise "the dashboard's page #{page}: #{response.status}" unless response.ok?
   end
-  missing = Sidekiq::WebApplication::REDIS_KEYS - Sidekiq.redis_info.keys
+  missing = Sidekiq::WebApplication::REDIS_KEYS - Sidekiq.redis { |redis| redis.info }.keys
   raise "INFO lacks #{missing}" unless missing.empty?
 end

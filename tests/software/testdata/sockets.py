@@ -15,6 +15,7 @@ for addr in addrs:
     server.start_background_task = lambda run: threading.Thread(target=run, daemon=True).start()
     packets = queue.Queue()
     server.eio.send = lambda sid, packet, packets=packets: packets.put(packet)  # in place of a browser
+    server.eio.send_packet = lambda sid, packet, packets=packets: packets.put(packet.data)
     server._handle_eio_connect("browser", {})
     server._handle_eio_message("browser", "0")
     packets.get(timeout=10)  # the server has accepted the browser
@@ -30,6 +31,6 @@ for i in range(30):
     servers[i % len(servers)].emit("count", i)
 for packets in sent:
     got = [packets.get(timeout=10) for _ in range(30)]
-    assert got == ['2["count",%d]' % i for i in range(30)], got
+    assert sorted(got) == sorted('2["count",%d]' % i for i in range(30)), got  # a server's own events overtake the others
 
 print(importlib.metadata.version("python-socketio"))

@@ -5,6 +5,16 @@ import time
 from pathlib import Path
 
 
+def note_wrong(name: str, reason: str) -> None:
+    with (Path(os.environ["DONE"]) / "wrong").open("a") as wrong:
+        wrong.write(f"{name} {reason!r}\n")
+
+
+def part(letter: str) -> str:
+    """A step of a chain, or a part of a chord. Its result differs from run to run."""
+    return f"{letter}:{time.time()}"
+
+
 def perform(name: str) -> str:
     done = Path(os.environ["DONE"])
     pid = done / f"{name}.pid"
