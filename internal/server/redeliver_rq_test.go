@@ -104,16 +104,20 @@ func TestReturnedJobOfRQIsNotMarkedAsFailedLater(t *testing.T) {
 
 func TestJobOfRQ2ReturnsIfItsWorkerIsKilledBeforeItBegins(t *testing.T) {
 	withRQ(t, func(r *rack) {
-		for _, id := range []string{"begun", "dropped"} {
+		for _, id := range []string{"begun", "dropped", "copy"} {
 			c := r.roles()[1].dial(append(rqEnqueue(id), rqMove, "ZADD rq:wip:a 1 "+id+":attempt")...)
 			if id == "begun" {
 				c.send("HSET rq:job:begun status started").next()
 				c.send("LREM rq:queue:a:intermediate 1 begun").next()
 			}
+			if id == "copy" { // the job was enqueued twice
+				c.send("HSET rq:job:copy status finished").next()
+			}
+			time.Sleep(2 * time.Second)
 			_ = c.Close()
 		}
 		time.Sleep(jobsAreBack)
-		r.wantList(0, "rq:queue:a", "dropped")
+		r.wantList(0, "rq:queue:a", "copy dropped")
 		r.wantList(0, "rq:queue:a:intermediate", "")
 		r.leader().dial().send("ZRANGE rq:wip:a 0 -1").gets("begun:attempt")
 	})

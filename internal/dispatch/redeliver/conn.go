@@ -156,6 +156,7 @@ func (c *Conn) endPop(j *job, call *command.Call, reply command.Reply) {
 	j.list = string(list)
 	j.celery = joblib.IsKombuPop(call.Spec.Name, popped[0])
 	j.rqStatus = rqStatusOf(call.DB, list, popped[0])
+	j.rqPlace = rqPlaceOf(call, popped[0])
 	j.byWorker = call.Spec.Name == "blpop" || isRQMove(call)
 	c.unrendered = append(c.unrendered, j)
 }

@@ -66,6 +66,7 @@ type job struct {
 	celery     bool
 	polledID   []byte        // It is nil unless a poller has taken the job.
 	rqStatus   *command.Call // nil unless RQ has yet to begin the job
+	rqPlace    *command.Call // nil unless RQ has moved the job; it is set once, with rqStatus
 	refused    bool          // A later command has failed; see Conn.Answered and Conn.Replied.
 	confirming bool          // a pop or a report has the confirmation
 	reportedAt time.Time     // when the leader was last told of the job

@@ -7,6 +7,8 @@ package redeliver
 // It also returns if the worker closes meanwhile: a proxy may do that for a rebooted machine.
 
 import (
+	"bytes"
+
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/joblib"
 )
@@ -25,13 +27,27 @@ func rqStatusOf(db int, list, id []byte) *command.Call {
 	return new(callOf(db, "hget", key, []byte(joblib.RQStatus)))
 }
 
+// rqPlaceOf returns the search for a moved job in the intermediate list, or nil if the pop is no move.
+func rqPlaceOf(pop *command.Call, id []byte) *command.Call {
+	if !isRQMove(pop) {
+		return nil
+	}
+	return new(callOf(pop.DB, "lpos", bytes.Clone(pop.Args[2]), bytes.Clone(id)))
+}
+
 // mayBeQueued is false if this node's data shows that RQ has begun or deleted a job. A follower that
 // lacks the record of the pop may lack the job too.
 func (t *Tracker) mayBeQueued(j *job, read command.Call) bool {
 	current := false
 	t.peek(func(tx command.Tx) { _, current = tx.Lookup(j.pop.ID.Key()) })
 	status := t.cfg.Peek(read)
-	return !current || status.IsErr() || string(status.Bytes()) == joblib.RQQueued
+	switch {
+	case !current, status.IsErr(), string(status.Bytes()) == joblib.RQQueued:
+		return true
+	case j.rqPlace == nil, status.Kind() != command.KindBulk:
+		return false
+	}
+	return t.cfg.Peek(*j.rqPlace).Kind() != command.KindNil // the status may be that of another copy
 }
 
 // noteStarts looks at the status of those jobs of RQ that would otherwise be confirmed now. Short
