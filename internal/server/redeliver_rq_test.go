@@ -122,3 +122,24 @@ func TestJobOfRQ2ReturnsIfItsWorkerIsKilledBeforeItBegins(t *testing.T) {
 		r.leader().dial().send("ZRANGE rq:wip:a 0 -1").gets("begun:attempt")
 	})
 }
+
+func TestRunningJobOfRQ2IsNotRepeatedBecauseOfAStaleID(t *testing.T) {
+	withRQ(t, func(r *rack) {
+		r.roles()[1].dial(append(rqEnqueue("j"), "RPUSH rq:queue:a:intermediate j", rqMove,
+			"HSET rq:job:j status started", "LREM rq:queue:a:intermediate 1 j")...)
+		time.Sleep(time.Minute)
+		r.wantList(0, "rq:queue:a", "")
+	})
+}
+
+func TestJobOfRQThatIsCanceledOnItsWayDoesNotRun(t *testing.T) {
+	withRQ(t, func(r *rack) {
+		m := r.roles()[1]
+		m.leaveUnread(append(rqEnqueue("j"), rqMove)...)
+		m.do("HSET rq:job:j status canceled")
+		time.Sleep(jobsAreBack)
+		r.wantList(0, "rq:queue:a", "")
+		r.wantList(0, "rq:queue:a:intermediate", "")
+		r.wantNoDeliveries()
+	})
+}

@@ -12,6 +12,8 @@ const (
 	RQStatus = "status"
 	// RQQueued is the value of RQStatus until a worker has begun the job.
 	RQQueued = "queued"
+	// RQStarted and RQCanceled are further values of RQStatus.
+	RQStarted, RQCanceled = "started", "canceled"
 	// RQCall is the field with the job's call as a text.
 	RQCall = "description"
 	// RQEnqueuedAt is the field with the date at which the job was queued.

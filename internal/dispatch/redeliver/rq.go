@@ -37,17 +37,21 @@ func rqPlaceOf(pop *command.Call, id []byte) *command.Call {
 
 // mayBeQueued is false if this node's data shows that RQ has begun or deleted a job. A follower that
 // lacks the record of the pop may lack the job too.
-func (t *Tracker) mayBeQueued(j *job, read command.Call) bool {
+//
+// If an id was enqueued twice, the status may be that of the other copy, so the intermediate list counts
+// too. But that list may have a stale id, which must not repeat the job of a worker that is still there.
+func (t *Tracker) mayBeQueued(j *job, read command.Call, workerLeft bool) bool {
 	current := false
 	t.peek(func(tx command.Tx) { _, current = tx.Lookup(j.pop.ID.Key()) })
-	status := t.cfg.Peek(read)
+	reply := t.cfg.Peek(read)
+	status := string(reply.Bytes())
 	switch {
-	case !current, status.IsErr(), string(status.Bytes()) == joblib.RQQueued:
+	case !current, reply.IsErr(), status == joblib.RQQueued:
 		return true
-	case j.rqPlace == nil, status.Kind() != command.KindBulk:
+	case j.rqPlace == nil, status == "", status == joblib.RQStarted && !workerLeft:
 		return false
 	}
-	return t.cfg.Peek(*j.rqPlace).Kind() != command.KindNil // the status may be that of another copy
+	return t.cfg.Peek(*j.rqPlace).Kind() != command.KindNil
 }
 
 // noteStarts looks at the status of those jobs of RQ that would otherwise be confirmed now. Short
@@ -62,7 +66,7 @@ func (t *Tracker) noteStarts() {
 	}
 	t.mu.Unlock()
 	for j, read := range reads {
-		queued := t.mayBeQueued(j, read)
+		queued := t.mayBeQueued(j, read, false)
 		t.mu.Lock()
 		switch {
 		case !queued:
@@ -88,7 +92,7 @@ func (c *Conn) returnUnstarted() {
 		if read == nil || !open || !j.byWorker {
 			continue
 		}
-		if c.t.mayBeQueued(j, *read) {
+		if c.t.mayBeQueued(j, *read, true) {
 			c.move([]*job{j}, over, func(*job) bool { return true })
 		}
 	}
