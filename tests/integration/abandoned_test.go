@@ -1,6 +1,8 @@
 package integration
 
 import (
+	"io"
+	"net"
 	"testing"
 	"time"
 
@@ -30,6 +32,17 @@ func TestWriteThatTimedOutAtAFrozenNodeDoesNotUndoALaterOne(t *testing.T) {
 		if got, err := patient.Receive(); got != harness.OK {
 			t.Fatalf("a client that has waited gets %v: %v", got, err)
 		}
+		netcat, err := net.Dial("tcp", frozen.Resp)
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(100 * time.Millisecond) // input within 20 ms of the thaw counts as earlier
+		_, _ = netcat.Write(harness.Encode("SET", "netcat", "1"))
+		_ = netcat.(*net.TCPConn).CloseWrite()
+		if got, _ := io.ReadAll(netcat); string(got) != "+OK\r\n" {
+			t.Errorf("a client that closes its side after the thaw gets %q", got)
+		}
+		_ = netcat.Close()
 		wantReply(t, patient.Do("GETDEL", "other"), "started")
 		wantReply(t, patient.Do("GET", "status"), "finished")
 	}

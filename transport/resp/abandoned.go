@@ -23,6 +23,8 @@ const (
 	frozenTime = 2 * time.Second
 	// thawTime is how long a node may need to find the leader, and to read its sockets.
 	thawTime = 3 * time.Second
+	// thawSlack allows for the kernel's coarse clock.
+	thawSlack = 20 * time.Millisecond
 
 	// heardTime is how long a packet shows that a client is there. It is more than the interval of
 	// probingKeepAlive.
@@ -38,8 +40,8 @@ var probingKeepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Second, Inte
 // freezeWatch finds out that the process has stood still.
 type freezeWatch struct {
 	started time.Time
-	// Both count from started.
-	ticked, thawEnds atomic.Int64
+	// Both count from started. thawed is 0 before the first freeze.
+	ticked, thawed atomic.Int64
 }
 
 // begin comes before the first tick. A slow start is no freeze.
@@ -49,25 +51,33 @@ func (w *freezeWatch) begin() { w.ticked.Store(int64(time.Since(w.started))) }
 func (w *freezeWatch) tick() {
 	now := time.Since(w.started)
 	if now-time.Duration(w.ticked.Load()) >= frozenTime {
-		w.thawEnds.Store(int64(now + thawTime))
+		w.thawed.Store(int64(now))
 	}
 	w.ticked.Store(int64(now))
 }
 
-// thawing is true from the end of a freeze on, also before the next tick.
-func (w *freezeWatch) thawing() bool {
+// sinceThaw returns false unless a freeze has just ended. It does not need the next tick for that.
+func (w *freezeWatch) sinceThaw() (since time.Duration, recent bool) {
 	now := time.Since(w.started)
-	return now-time.Duration(w.ticked.Load()) >= frozenTime || now < time.Duration(w.thawEnds.Load())
+	if now-time.Duration(w.ticked.Load()) >= frozenTime {
+		return 0, true
+	}
+	thawed := time.Duration(w.thawed.Load())
+	return now - thawed, thawed != 0 && now-thawed < thawTime
 }
 
-// leftInFreeze implements dispatch.Origin.LeftInFreeze.
+// leftInFreeze implements dispatch.Origin.LeftInFreeze. It spares input that came after the thaw.
 func (c *session) leftInFreeze() bool {
-	if !c.srv.freezes.thawing() {
+	since, recent := c.srv.freezes.sinceThaw()
+	if !recent || c.srv.closed() || !rawtcp.PeerHasClosed(c.conn.transport()) { // a closed server does not tick
 		return false
 	}
-	left := rawtcp.PeerHasClosed(c.conn.transport())
-	c.quit = c.quit || left
-	return left
+	if q, _ := rawtcp.SendQueueOf(c.conn.transport()); q.InputAge+thawSlack < since {
+		return false
+	}
+	c.srv.limitedLog.Warn("the node has stood still, and drops a write whose client has left meanwhile", "client", c.conn.RemoteAddr())
+	c.quit = true
+	return true
 }
 
 // isReachable implements dispatch.Origin.Reachable.
