@@ -26,6 +26,9 @@ func TestJobsOfKilledWorkersRunAgainWithThePrintedSettings(t *testing.T) {
 	f := &fleet{t: t}
 	f.own, _ = c.findRoles()
 	for _, p := range queuePrograms {
+		if p.name == "Sidekiq" {
+			p.worker += " --timeout 1"
+		}
 		f.queues = append(f.queues, c.startQueue(p.withPrintedRecovery(t, c.addrs), c.addrs[0]))
 	}
 	forking := f.queues[1:]
@@ -36,6 +39,16 @@ func TestJobsOfKilledWorkersRunAgainWithThePrintedSettings(t *testing.T) {
 		}
 		f.signal(pid, syscall.SIGKILL)
 		return q.await(q.enqueued)
+	})
+
+	f.each("a deploy", f.queues[:1], func(q *queueRun) error {
+		if _, err := f.startStuckJob(q); err != nil {
+			return err
+		}
+		f.signal(q.worker.pid, syscall.SIGTERM)
+		<-q.worker.done
+		q.startWorker(q.queueProgram.worker)
+		return q.awaitWithin(testTimeout/2, q.enqueued) // the heartbeat would take a minute to expire
 	})
 
 	for _, q := range f.queues {

@@ -102,7 +102,9 @@ func TestEarlierVersionsRunTheirJobsAcrossAFailover(t *testing.T) {
 		p.system = debian12
 		f.queues = append(f.queues, c.startQueue(p.withSettings(path), c.addrs[0]))
 	}
-	f.each("the start", f.queues, func(q *queueRun) error { return q.produce(3, plainKind) })
+	f.each("the start", f.queues, func(q *queueRun) error {
+		return errors.Join(q.produce(3, plainKind), q.await(q.enqueued), q.checkOutcomes())
+	})
 	f.idle("kill -9 of the leader", func() { f.restart(f.own, syscall.SIGKILL) })
 	f.each("all kinds of jobs", f.queues, func(q *queueRun) error {
 		return errors.Join(q.produce(4, []string{"later", "retry", "chain", "chord"}), q.await(q.enqueued), q.checkOutcomes())

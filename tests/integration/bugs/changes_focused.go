@@ -64,4 +64,12 @@ var focusedChanges = []change{
 	{"delivery-keeps-renewal", simulation, `delivery ends`, edits{
 		{"command/list_delivery.go", `must(tx.Delete(id.RenewalKey()))`, ``},
 	}},
+	// RQ 2 with one queue loses a job whose reply is lost.
+	{"rq-move-is-no-pop", simulation, `job arrives`, edits{
+		{"command/list.go", `if joblib.IsRQMove(source, destination) {`, `if joblib.IsRQMove(source, source) {`},
+	}},
+	// RQ marks a job as failed that has returned and finished.
+	{"rq-keeps-its-traces", simulation, `delivery ends`, edits{
+		{"command/list_delivery.go", `removeRQTraces(tx, record.List, element)`, `_ = element`},
+	}},
 }

@@ -18,6 +18,10 @@ var heldChanges = []change{
 	{"held-write-outlives-its-client", "internal/dispatch TestHeldWriteOfAClientThatHasLeftIsDropped", `want \(integer\) 1`, edits{
 		{"internal/dispatch/run_hold.go", `stopWatching = c.watchClient()`, `stopWatching = func() {}`},
 	}},
+	// The same, if a network partition has kept the client's close from the node.
+	{"held-write-outlives-its-connection", "internal/server TestWriteThatTimedOutInAPartitionDoesNotUndoALaterOne", `started`, edits{
+		{"internal/dispatch/run_hold.go", `return !c.from.Reachable()`, `return false`},
+	}},
 	// A held command runs although its user has lost the right meanwhile.
 	{"held-command-keeps-its-rights", "internal/dispatch TestHeldCommandIsAuthorizedByTheUsersAfterTheElection", `got OK`, edits{
 		{"internal/dispatch/access_login.go", ` && was.String() == now.String()`, ``},
