@@ -173,3 +173,24 @@ func TestStoppedBatchOfTheSDKRepeatsNoJobOfCelery(t *testing.T) {
 		}
 	})
 }
+
+// After a network partition, a proxy sends the pop of a client that has timed out. It sends that
+// client's close only when the pop is acknowledged, and it acknowledges the reply itself.
+func TestJobSurvivesAPopThatAProxyDeliversAfterAPartition(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, protectQueues, func(r *rack) {
+		m := r.roles()[1]
+		late, slow := m.dial("RPUSH queue:a x y"), m.dial("PING")
+		time.Sleep(10 * time.Second)
+		late.send("BRPOP queue:a 2")
+		if _, err := late.Conn.Read(make([]byte, 100)); err != nil {
+			t.Fatal(err)
+		}
+		_ = late.Close()
+
+		slow.send("BLPOP queue:a 2").gets("queue:a x")
+		_ = slow.Close()
+		time.Sleep(jobsAreBack)
+		r.wantList(0, "queue:a", "y")
+	})
+}

@@ -6,13 +6,14 @@ package redeliver
 // in its place, and so does a socket on which only the TLS session has ended. But the node has seen
 // the end of the input first (InputEnded). After a network partition it may not have: TCP repeats
 // the pop alone, and sends the end of the session only when the reply has acknowledged the pop. So
-// that end confirms nothing unless the socket is closed too (SessionEnded).
+// that end confirms nothing unless the socket is closed too (SessionEnded). A proxy passes both on,
+// so the reply to a pop that ends a long silence is probed, which lets the end arrive first.
 //
 // A machine that has forgotten a connection answers the reply with a reset. So does Jedis, after it
 // has read the job, and the kernel does not tell the two apart. Only the second kind may use up
 // delivery.MaxResets. So once a job has met a reset, the front end probes each further connection:
 // it sends one byte, and holds the rest of the reply back until a dead connection would have
-// answered (AwaitProbe). Other jobs are probed only after a slow pop.
+// answered (AwaitProbe). Other jobs are probed only after a slow pop or a silence.
 
 import (
 	"context"
@@ -39,6 +40,8 @@ const (
 	busyTime = 250 * time.Millisecond
 	// rebootTime: if such a pop takes this long, as in an outage, its connection is probed after all.
 	rebootTime = time.Second
+	// silenceTime is less than a client's timeout plus the time until TCP repeats its pop.
+	silenceTime = 3 * time.Second
 )
 
 // HasUnrendered reports whether a pop has taken a job since the last call of Rendered. Only jobs

@@ -24,6 +24,8 @@ type Conn struct {
 	answered   int       // so many of these were sent before the client's last input
 	servedAt   time.Time // The last job was rendered then.
 	readAt     time.Time // It is the servedAt of the last job that the client has followed with a pop.
+	flushedAt  time.Time // All input was last answered then.
+	resumedAt  time.Time // A pop last ended a silence of silenceTime then.
 	polls      bool      // The client has polled for scheduled jobs.
 
 	// slow says that the client has gone on reading after a stall. So it was only busy, and would get
@@ -33,7 +35,7 @@ type Conn struct {
 
 // NewConn returns the tracker's part for one client. Any goroutine may call progress.
 func (t *Tracker) NewConn(addr net.Addr, progress func() Progress) *Conn {
-	return &Conn{t: t, addr: addr, progress: progress}
+	return &Conn{t: t, addr: addr, progress: progress, flushedAt: time.Now()}
 }
 
 // Run passes calls to run, and gives each covered pop a delivery. The cluster must have feature
@@ -144,7 +146,8 @@ func (c *Conn) endPop(j *job, call *command.Call, reply command.Reply) {
 	}
 	mayHaveDied := j.wasBusy && time.Since(c.readAt) >= rebootTime
 	resets := j.resets.Highest(popped)
-	j.needsProbe = mayHaveDied || resets > 0
+	mayBeClosing := !j.once && time.Since(c.resumedAt) < maxProbeTime
+	j.needsProbe = mayHaveDied || mayBeClosing || resets > 0
 	j.lastChance = resets >= delivery.MaxResets-1
 	j.resets = nil
 	c.t.mu.Lock()
@@ -202,12 +205,15 @@ func (c *Conn) Rendered(position int64) {
 // pop that was in a pipeline with an earlier one does not show that the client has read anything.
 func (c *Conn) Flushed() {
 	if c != nil {
-		c.answered = len(c.jobs)
+		c.answered, c.flushedAt = len(c.jobs), time.Now()
 	}
 }
 
 // Next notes that the client asks for its next job.
 func (c *Conn) Next() {
+	if now := time.Now(); now.Sub(c.flushedAt) >= silenceTime {
+		c.resumedAt = now
+	}
 	jobs := c.jobs[:c.answered]
 	if len(jobs) == 0 {
 		return

@@ -22,6 +22,10 @@ var heldChanges = []change{
 	{"held-write-outlives-its-connection", "internal/server TestWriteThatTimedOutInAPartitionDoesNotUndoALaterOne", `started`, edits{
 		{"internal/dispatch/run_hold.go", `return !c.from.Reachable()`, `return false`},
 	}},
+	// After a network partition, the pop of a worker that has timed out takes a job through a proxy.
+	{"late-pop-is-not-probed", "internal/server TestJobSurvivesAPopThatAProxyDeliversAfterAPartition", `want "y"`, edits{
+		{"internal/dispatch/redeliver/conn.go", `>= silenceTime {`, `>= 100*silenceTime {`},
+	}},
 	// A held command runs although its user has lost the right meanwhile.
 	{"held-command-keeps-its-rights", "internal/dispatch TestHeldCommandIsAuthorizedByTheUsersAfterTheElection", `got OK`, edits{
 		{"internal/dispatch/access_login.go", ` && was.String() == now.String()`, ``},
