@@ -220,8 +220,12 @@ func (r *queueRun) produce(n int, kinds []string) error {
 	for range n {
 		name := kinds[r.asked%len(kinds)] + strconv.Itoa(r.asked)
 		r.asked++
-		if _, err := fmt.Fprintln(r.in, name); err != nil || !r.answers.Scan() {
-			return errors.New("the producer has ended")
+		watchdog := time.AfterFunc(testTimeout, func() { _ = syscall.Kill(r.producer.pid, syscall.SIGKILL) })
+		_, err := fmt.Fprintln(r.in, name)
+		answered := err == nil && r.answers.Scan()
+		watchdog.Stop()
+		if !answered {
+			return errors.New("the producer has ended, or hangs")
 		}
 		if answer := r.answers.Text(); answer != name {
 			return fmt.Errorf("enqueue %s: %s", name, answer)

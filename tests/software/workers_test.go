@@ -35,6 +35,9 @@ func TestWorkersLiveThroughRestartsAndCrashes(t *testing.T) {
 		}
 	}
 	for _, p := range queuePrograms {
+		if p.name == "Celery" { // if it subscribed, redis-py 6.1 would hang when their node restarts
+			p.producer = "env POLLS=1 " + p.producer
+		}
 		f.queues = append(f.queues, c.startQueue(p, own.Options().Addr))
 	}
 

@@ -12,8 +12,10 @@ const (
 	RQStatus = "status"
 	// RQQueued is the value of RQStatus until a worker has begun the job.
 	RQQueued = "queued"
-	// RQStarted and RQCanceled are further values of RQStatus.
-	RQStarted, RQCanceled = "started", "canceled"
+	// RQStarted is the value of RQStatus while a worker runs the job.
+	RQStarted = "started"
+	// RQCanceled is the value of RQStatus for a job that must not run.
+	RQCanceled = "canceled"
 	// RQCall is the field with the job's call as a text.
 	RQCall = "description"
 	// RQEnqueuedAt is the field with the date at which the job was queued.

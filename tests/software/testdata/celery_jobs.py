@@ -10,6 +10,8 @@ from pathlib import Path
 
 import celery
 from celery import Celery, chain, chord, group, signals
+from celery.backends.base import SyncBackendMixin
+from celery.backends.redis import RedisBackend
 
 import work
 
@@ -18,6 +20,12 @@ if celery.VERSION < (5, 4):
     # also beside Redis: https://github.com/celery/kombu/pull/2007
     gc.disable()
 
+
+class Polling(SyncBackendMixin, RedisBackend):
+    def on_task_call(self, producer, task_id):
+        pass
+
+
 if "SETTINGS" in os.environ:
     # The settings name a class of their own module, so that module must stay importable.
     settings = sys.modules["settings"] = type(sys)("settings")
@@ -25,7 +33,8 @@ if "SETTINGS" in os.environ:
     app = settings.app
 else:
     node, query = os.environ["NODE"], os.environ.get("NODE_QUERY", "")
-    app = Celery("celery_jobs", broker=f"{node}/2{query}", backend=f"{node}/3{query}")
+    kind = f"{__name__}:Polling+" if "POLLS" in os.environ else ""
+    app = Celery("celery_jobs", broker=f"{node}/2{query}", backend=f"{kind}{node}/3{query}")
 
 app.conf.beat_schedule = {"beat": {"task": "job", "args": ["beat"], "schedule": 2, "options": {"ignore_result": True}}}
 app.conf.beat_schedule_filename = os.environ["DONE"] + ".beat"
