@@ -118,8 +118,8 @@ func (g *Group) hasSnapshot() bool {
 	return len(saved) > 0 && saved[0].Index > 1
 }
 
-// listToSend returns the saved snapshot for a sender. It saves one if the log is complete, and there
-// is none yet.
+// listToSend returns the saved snapshot for a sender. It saves one if the log is complete, and
+// there is none yet.
 func (g *Group) listToSend(snapshots *fsm.SnapshotStore) ([]*raft.SnapshotMeta, error) {
 	if g.store.FirstIndex() == 1 && !g.hasSnapshot() {
 		taken, err := snapshots.Take(false)

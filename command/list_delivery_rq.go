@@ -7,8 +7,8 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
-// isCanceledInRQ reports whether an element is a job of RQ that was canceled while it was not in its
-// queue. A worker would run it all the same.
+// isCanceledInRQ reports whether an element is a job of RQ that was canceled while it was not in
+// its queue. A worker would run it all the same.
 func isCanceledInRQ(tx Tx, list, id []byte) bool {
 	key := joblib.RQJobKey(list, id)
 	if key == nil || !holdsType(tx, key, keyspace.Hash) {
@@ -22,8 +22,8 @@ func holdsType(tx Tx, key []byte, kind keyspace.Kind) bool {
 	return found && meta.Kind.Type() == kind
 }
 
-// removeRQTraces is called for each element that returns to a list. If that is a job of RQ, it removes
-// the joblib.RQTraces of the worker that had the job. It leaves keys of other types alone.
+// removeRQTraces is called for each element that returns to a list. If that is a job of RQ, it
+// removes the joblib.RQTraces of the worker that had the job. It leaves keys of other types alone.
 func removeRQTraces(tx Tx, list, id []byte) {
 	traces, isRQ := joblib.RQTracesOf(list, id)
 	if !isRQ {

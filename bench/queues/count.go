@@ -50,8 +50,8 @@ func (d *drill) count(ctx context.Context, a *app) (count, error) {
 	return a.count(strings.Join(unacked, "\n"), d.failures)
 }
 
-// checkOutcomes lets the library compare what it has stored with the jobs that have run. It adds what
-// differs to the file that readWrong reads.
+// checkOutcomes lets the library compare what it has stored with the jobs that have run. It adds
+// what differs to the file that readWrong reads.
 func (a *app) checkOutcomes() error {
 	ran := slices.DeleteFunc(slices.Clone(a.enqueued), func(job string) bool { return !a.hasRun(job) })
 	cmd := a.command(workerHost, a.producer+" check")

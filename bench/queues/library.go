@@ -43,7 +43,8 @@ type library struct {
 	// schedules are the sorted sets in which scheduled jobs and retries wait.
 	schedules []string
 	kinds     []string // The jobs have these kinds in turn.
-	// beat is the command line of a program that enqueues the job beatJob every few seconds, if any.
+	// beat is the command line of a program that enqueues the job beatJob every few seconds, if
+	// any.
 	beat string
 }
 

@@ -176,8 +176,8 @@ func (r *report) runPart(ctx context.Context, name string, stdout io.Writer, wor
 	}
 }
 
-// brokenPromise names the lost jobs, wrong outcomes and hung callers in failures of the store, despite
-// --redeliver.
+// brokenPromise names the lost jobs, wrong outcomes and hung callers in failures of the store,
+// despite --redeliver.
 func (c *cell) brokenPromise() (err error) {
 	if c.system != redeliver || c.fault == deploy {
 		return nil

@@ -149,7 +149,8 @@ func (d *drill) startHAProxy(name string, h netns.Host, config string) error {
 	return nil
 }
 
-// environment inherits only what finds the programs, because the libraries read variables such as HTTPS_PROXY.
+// environment inherits only what finds the programs, because the libraries read variables such as
+// HTTPS_PROXY.
 func (d *drill) environment(forConsul string) []string {
 	files := d.cluster.Files()
 	env := []string{"BALANCER=" + balancerHost.Addr("7379")}

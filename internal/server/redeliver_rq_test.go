@@ -1,6 +1,7 @@
 package server
 
-// RQ 2 moves the job of its only queue to an intermediate list, and records an attempt before it forks.
+// RQ 2 moves the job of its only queue to an intermediate list, and records an attempt before it
+// forks.
 
 import (
 	"fmt"

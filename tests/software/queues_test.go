@@ -38,9 +38,9 @@ import (
 //	busy    waits while DONE has a file "hold", and then takes 10 to 30 ms
 //	stuck   in its first run, works for 2 s, writes its process id to NAME.pid, and hangs
 //
-// "busy" may be followed by one of the words above it. With the argument "check", the producer reads
-// the names of jobs that have run, and adds those with a wrong outcome to the file DONE/wrong. Workers
-// add to that file too. bench/queues runs these programs as well.
+// "busy" may be followed by one of the words above it. With the argument "check", the producer
+// reads the names of jobs that have run, and adds those with a wrong outcome to the file
+// DONE/wrong. Workers add to that file too. bench/queues runs these programs as well.
 type queueProgram struct {
 	name             string
 	db               int // of its queue

@@ -1,11 +1,11 @@
 package resp
 
-// A client whose node is frozen or cut off times out, and goes on through another node. If the first
-// node ran the client's last write afterwards, it would undo later ones: a job that has finished would
-// be "started" again. So two checks drop such writes:
+// A client whose node is frozen or cut off times out, and goes on through another node. If the
+// first node ran the client's last write afterwards, it would undo later ones: a job that has
+// finished would be "started" again. So two checks drop such writes:
 //
-//   - A node that has just thawed looks whether the client has closed its side. At other times it must
-//     not, because netcat closes its side at once.
+//   - A node that has just thawed looks whether the client has closed its side. At other times it
+//     must not, because netcat closes its side at once.
 //   - Before a node repeats a write that it has held for long, the client's machine must answer a
 //     keep-alive. A close may have been lost in the same partition that has cut the node off.
 
@@ -29,12 +29,13 @@ const (
 	// heardTime is how long a packet shows that a client is there. It is more than the interval of
 	// probingKeepAlive.
 	heardTime = 1500 * time.Millisecond
-	// probeTime is the longest wait for the answer to a keep-alive. A later one counts for the next try.
+	// probeTime is the longest wait for the answer to a keep-alive. A later one counts for the next
+	// try.
 	probeTime = 200 * time.Millisecond
 )
 
-// probingKeepAlive makes the kernel probe an idle connection at once. It gives a silent machine as long
-// as keepAlive does.
+// probingKeepAlive makes the kernel probe an idle connection at once. It gives a silent machine as
+// long as keepAlive does.
 var probingKeepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 119}
 
 // freezeWatch finds out that the process has stood still.

@@ -12,9 +12,9 @@ const (
 	maxVersionBytes = 32
 )
 
-// IsHangingRedisPy takes what a client has reported in CLIENT SETINFO. redis-py 5.3 to 6.3 waits for
-// its own lock if it connects again while it subscribes. A library that uses redis-py may append its
-// own name in parentheses.
+// IsHangingRedisPy takes what a client has reported in CLIENT SETINFO. redis-py 5.3 to 6.3 waits
+// for its own lock if it connects again while it subscribes. A library that uses redis-py may
+// append its own name in parentheses.
 func IsHangingRedisPy(name, version string) bool {
 	name, _, _ = strings.Cut(name, "(")
 	if name != RedisPy || len(version) > maxVersionBytes {

@@ -67,8 +67,9 @@ func IsRQMove(from, to []byte) bool {
 	return related && string(suffix) == rqIntermediate && isRQQueue(from)
 }
 
-// RQTraces names the keys in which RQ notes that a worker has taken a job. If the job returns to its
-// queue and these notes stay, RQ later marks it as failed or repeats it, even if it has finished.
+// RQTraces names the keys in which RQ notes that a worker has taken a job. If the job returns to
+// its queue and these notes stay, RQ later marks it as failed or repeats it, even if it has
+// finished.
 type RQTraces struct {
 	Intermediate []byte // a list with the id, until the job begins
 	FirstSeen    []byte // a string with the time at which a cleanup has found the id in that list

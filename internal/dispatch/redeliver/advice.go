@@ -12,7 +12,8 @@ import (
 )
 
 // Advise says how to protect the unprotected ones among queues. The setting follows the advice,
-// keeps the present patterns, and is quoted for a shell. It is empty if there are too many patterns.
+// keeps the present patterns, and is quoted for a shell. It is empty if there are too many
+// patterns.
 func Advise(present string, queues []vitals.Queue) (advice, setting string) {
 	texts := []string{present}
 	for _, q := range queues {

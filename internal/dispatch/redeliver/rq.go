@@ -27,7 +27,8 @@ func rqStatusOf(db int, list, id []byte) *command.Call {
 	return new(callOf(db, "hget", key, []byte(joblib.RQStatus)))
 }
 
-// rqPlaceOf returns the search for a moved job in the intermediate list, or nil if the pop is no move.
+// rqPlaceOf returns the search for a moved job in the intermediate list, or nil if the pop is no
+// move.
 func rqPlaceOf(pop *command.Call, id []byte) *command.Call {
 	if !isRQMove(pop) {
 		return nil
@@ -35,11 +36,12 @@ func rqPlaceOf(pop *command.Call, id []byte) *command.Call {
 	return new(callOf(pop.DB, "lpos", bytes.Clone(pop.Args[2]), bytes.Clone(id)))
 }
 
-// mayBeQueued is false if this node's data shows that RQ has begun or deleted a job. A follower that
-// lacks the record of the pop may lack the job too.
+// mayBeQueued is false if this node's data shows that RQ has begun or deleted a job. A follower
+// that lacks the record of the pop may lack the job too.
 //
-// If an id was enqueued twice, the status may be that of the other copy, so the intermediate list counts
-// too. But that list may have a stale id, which must not repeat the job of a worker that is still there.
+// If an id was enqueued twice, the status may be that of the other copy, so the intermediate list
+// counts too. But that list may have a stale id, which must not repeat the job of a worker that is
+// still there.
 func (t *Tracker) mayBeQueued(j *job, read command.Call, workerLeft bool) bool {
 	current := false
 	t.peek(func(tx command.Tx) { _, current = tx.Lookup(j.pop.ID.Key()) })

@@ -46,8 +46,9 @@ func replyOfScriptedMove(reply command.Reply) command.Reply {
 	return reply
 }
 
-// tracesAge is the age from which a follower expects a job to return. It allows for a missed renewal,
-// and leaves three sweeps. If the job is renewed after all, RQ cannot recover it from a killed worker.
+// tracesAge is the age from which a follower expects a job to return. It allows for a missed
+// renewal, and leaves three sweeps. If the job is renewed after all, RQ cannot recover it from a
+// killed worker.
 const tracesAge = returnTime - 1500*time.Millisecond
 
 // assistOldLeader is the sweep of a follower. It removes the traces of the jobs that are about to

@@ -15,8 +15,8 @@ type SendQueue struct {
 
 	// InputAge is the time since the last data arrived, whether or not it was read. Only TCP tells.
 	InputAge time.Duration
-	// Unheard is the time since the last packet arrived, such as the answer to a keep-alive. Only TCP
-	// tells.
+	// Unheard is the time since the last packet arrived, such as the answer to a keep-alive. Only
+	// TCP tells.
 	Unheard time.Duration
 }
 
@@ -38,8 +38,8 @@ func SendQueueOf(c net.Conn) (q SendQueue, open bool) {
 	return q, true
 }
 
-// PeerHasClosed reports whether the other end has closed its side of c or has broken it, even if input
-// is still unread. It is false where the system does not tell.
+// PeerHasClosed reports whether the other end has closed its side of c or has broken it, even if
+// input is still unread. It is false where the system does not tell.
 func PeerHasClosed(c net.Conn) (closed bool) {
 	switch socket := c.(type) {
 	case interface{ NetConn() net.Conn }:

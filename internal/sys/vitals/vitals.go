@@ -37,8 +37,8 @@ type Vitals struct {
 	Queues []Queue `json:"queues,omitempty"`
 	// KeepsPolls reports that the node, as a leader, keeps the scheduled jobs that a poller takes.
 	KeepsPolls bool `json:"keeps_polls,omitempty"`
-	// KnowsRQ reports that the node, as a leader, keeps the jobs that RQ 2 moves, and cleans up after a
-	// job of RQ that returns.
+	// KnowsRQ reports that the node, as a leader, keeps the jobs that RQ 2 moves, and cleans up
+	// after a job of RQ that returns.
 	KnowsRQ bool `json:"knows_rq,omitempty"`
 	// Hanging has the connected clients whose library is known to hang in a failover.
 	Hanging []Library `json:"hanging_libraries,omitempty"`

@@ -22,7 +22,8 @@ var heldChanges = []change{
 	{"held-write-outlives-its-connection", "internal/server TestWriteThatTimedOutInAPartitionDoesNotUndoALaterOne", `started`, edits{
 		{"internal/dispatch/run_hold.go", `return !c.from.Reachable()`, `return false`},
 	}},
-	// After a network partition, the pop of a worker that has timed out takes a job through a proxy.
+	// After a network partition, the pop of a worker that has timed out takes a job through a
+	// proxy.
 	{"late-pop-is-not-probed", "internal/server TestJobSurvivesAPopThatAProxyDeliversAfterAPartition", `want "y"`, edits{
 		{"internal/dispatch/redeliver/conn.go", `>= silenceTime {`, `>= 100*silenceTime {`},
 	}},

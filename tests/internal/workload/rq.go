@@ -1,7 +1,8 @@
 package workload
 
-// RQ 2 moves the id of a job to an intermediate list, records an attempt, forks, and only then begins
-// the job. What it has written stays if it drops the job, and would later mark that job as failed.
+// RQ 2 moves the id of a job to an intermediate list, records an attempt, forks, and only then
+// begins the job. What it has written stays if it drops the job, and would later mark that job as
+// failed.
 
 import (
 	"fmt"

@@ -33,7 +33,8 @@ type workers struct {
 	unconfirmed sync.Map
 }
 
-// popPlainly has pollers of scheduled jobs, workers of RQ 2 and SDK workers, each in half of the runs.
+// popPlainly has pollers of scheduled jobs, workers of RQ 2 and SDK workers, each in half of the
+// runs.
 func popPlainly(p *program) {
 	var started atomic.Pointer[workers]
 	var ended atomic.Bool
