@@ -2,6 +2,8 @@ package bitcask
 
 import (
 	"math/rand/v2"
+	"reflect"
+	"sync/atomic"
 	"testing"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
@@ -91,6 +93,41 @@ func TestLogSkipsEntries(t *testing.T) {
 		if e, err := s.Entry(1001 + i); err != nil || e.Index != 1001+i {
 			t.Errorf("entry %d: %+v, %v", 1001+i, e, err)
 		}
+	}
+}
+
+func TestSkipToACheckpointIsWholeOrNothingAfterACrash(t *testing.T) {
+	fs := simdisk.NewMem()
+	var skipping atomic.Bool
+	cuts := make(chan *simdisk.Mem, 1000)
+	s := mustOpen(t, replicatedOptions(simdisk.NewFaulty(fs, func(op simdisk.Op) *simdisk.Fault {
+		if skipping.Load() {
+			cuts <- fs.CrashClone(rand.New(rand.NewPCG(uint64(op.Seq), 0)))
+		}
+		return nil
+	})))
+	fillReplicated(t, s, 10, 0)
+	keys, as := s.Len(), CheckpointInfo{Name: "far", Index: 1000, Term: 50, Info: []byte("info")}
+	must(t, s.Append([]Entry{dataEntry(11, 2, 2, "k", "v")}))
+	if err := s.SkipToCheckpoint(as); err == nil {
+		t.Fatal("an entry that is not committed was skipped")
+	}
+	must(t, s.TruncateAfter(10))
+	skipping.Store(true)
+	must(t, s.SkipToCheckpoint(as))
+	skipping.Store(false)
+	must(t, s.Close())
+	for cuts <- fs; len(cuts) > 0; {
+		crash := <-cuts
+		s := mustOpen(t, replicatedOptions(crash))
+		must(t, s.Commit(10))
+		index, term := s.Applied()
+		skipped := index == 1000 && term == 50 && s.LastIndex() == 0 && reflect.DeepEqual(s.Checkpoints(), []CheckpointInfo{as})
+		untouched := index == 10 && s.LastIndex() == 10 && len(s.Checkpoints()) == 0 && crash != fs
+		if s.Len() != keys || (!skipped && !untouched) {
+			t.Errorf("%d keys at entry %d of term %d, with %+v", s.Len(), index, term, s.Checkpoints())
+		}
+		must(t, s.Close())
 	}
 }
 
