@@ -77,6 +77,7 @@ func (req stateRequest) answer(ctx context.Context, n *Node, _ string, a *stateA
 			a.Replaces = h.Replaces
 		}
 		a.nodeReport = n.report()
+		a.SkipDue = n.group.skips.due.Load() // last: it is set before a quarantine ends
 		return nil
 	})
 }

@@ -53,7 +53,8 @@ type (
 		LevelWaits string             `json:"level_waits,omitempty"` // as in Status
 		Promised   int                `json:"promised,omitempty"`    // identity.Format
 		Upgrade    *downgrade.Upgrade `json:"upgrade,omitempty"`
-		Sorting    bool               `json:"sorting,omitempty"` // see leader_sorted.go
+		Sorting    bool               `json:"sorting,omitempty"`  // see leader_sorted.go
+		SkipDue    uint64             `json:"skip_due,omitempty"` // see heal_skip.go
 	}
 
 	// statusRequest asks a node for all that an operator sees of it.

@@ -44,6 +44,7 @@
 //	internal/leaderhealth  decides whether a leader that answers must go nevertheless
 //	internal/confirm       lets a leader make sure that it still leads, before it answers a read
 //	internal/clock         the time by which keys expire
+//	internal/skip          moves a restored log to indexes that nobody has seen
 //	internal/gossip        how nodes find each other
 //
 // # Goroutines

@@ -41,10 +41,11 @@ type raftInstance struct {
 	tally     tally
 	day       timeOfDay
 
-	unanswered requestCounts // requests for votes from candidates that did not answer this node
+	unanswered candidateWaits // of the candidates that did not answer this node
 
 	readyTerm atomic.Uint64 // the term in which this node leads and has applied everything older; 0 if there is none
 	serving   atomic.Bool   // the field raft is set
+	halted    atomic.Bool   // nothing more is applied, because a skip entry is committed (heal_skip.go)
 	stuck     atomic.Pointer[error]
 	fullness  atomic.Int32 // a bitcask.Fullness: the disks of a majority are at most this full (room_disks.go)
 	disks     disks
@@ -75,6 +76,9 @@ func (g *Group) newInstance() (*raftInstance, error) {
 	if err := resumeBootstrap(g.store, g.stable, g.log); err != nil {
 		return nil, fmt.Errorf("start raft: %w", err)
 	}
+	if err := g.finishSkip(); err != nil {
+		return nil, err
+	}
 	s := &raftInstance{
 		group: g, disks: disks{asking: map[string]bool{}, last: map[string]reply[stateAnswer]{}},
 		changing: semaphore.NewWeighted(1), transferring: semaphore.NewWeighted(1), shutDown: make(chan struct{}),
@@ -103,7 +107,7 @@ func (g *Group) newInstance() (*raftInstance, error) {
 	s.transport.SendSnapshot, s.transport.LeaderChanges = s.sendSnapshot, leaderchange.Of(g)
 	var r *raft.Raft
 	err := saferaft.WithoutPanic(func() (err error) { // raft panics if it cannot read a log entry
-		r, err = raft.NewRaft(raftConfig(g.nodeID, g.cfg.Timing.Heartbeat, notify, saferaft.NewLeaseLogger(log, g.timeouts)), machine, raftLog{g.logs, s}, raftVotes{g.stable, s}, raftSnapshots{s.snapshots, s}, s.transport)
+		r, err = raft.NewRaft(raftConfig(g.nodeID, g.cfg.Timing.Heartbeat, notify, saferaft.NewLeaseLogger(log, g.timeouts)), &haltingFSM{FSM: machine, instance: s}, raftLog{g.logs, s}, raftVotes{g.stable, s}, raftSnapshots{s.snapshots, s}, s.transport)
 		return err
 	})
 	if err != nil {

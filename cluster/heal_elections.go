@@ -56,16 +56,14 @@ func (s *raftInstance) othersMayHaveMore(candidate string, last datadir.Mark) bo
 	return false
 }
 
-// putOff notes that a candidate has not answered, and reports whether it must ask again. It counts
-// requests instead of reading the clock, so that an outage does not use up the wait.
+// putOff notes that a candidate has not answered, and reports whether it must ask again.
 func (s *raftInstance) putOff(candidate string) bool {
 	g := s.group
 	hadLeader := s.transport.Committed.Load() > 0 // a follower that merely lags must delay no failover
 	if hadLeader || g.clusterID() == "" {
 		return false
 	}
-	earlier := s.unanswered.add(candidate)
-	waited := time.Duration(earlier) * g.cfg.Timing.Heartbeat // the least time between two elections
+	waited := s.unanswered.add(candidate, g.cfg.Timing.Heartbeat) // the least time between two elections
 	if waited >= callAwaited {
 		return false
 	}
@@ -73,22 +71,33 @@ func (s *raftInstance) putOff(candidate string) bool {
 	return true
 }
 
-// requestCounts counts requests for each node. The zero value is ready for use.
-type requestCounts struct {
+// candidateWaits measures how long each candidate has been asking. The zero value is ready for use.
+type candidateWaits struct {
 	mu sync.Mutex
-	of map[string]int
+	of map[string]candidateWait
 }
 
-// add counts a request, and returns the number of earlier ones.
-func (c *requestCounts) add(id string) (earlier int) {
+type candidateWait struct {
+	total   time.Duration
+	askedAt time.Time
+}
+
+// add notes a request, and returns the time since the first one. A pause between two requests counts
+// only up to a limit, so an outage does not use up the wait. The vote that follows a pre-vote adds
+// next to nothing.
+func (c *candidateWaits) add(id string, longestPause time.Duration) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.of == nil {
-		c.of = map[string]int{}
+		c.of = map[string]candidateWait{}
 	}
-	earlier = c.of[id]
-	c.of[id]++
-	return earlier
+	w, known := c.of[id]
+	if known {
+		w.total += min(time.Since(w.askedAt), longestPause)
+	}
+	w.askedAt = time.Now()
+	c.of[id] = w
+	return w.total
 }
 
 // laterLogs returns the voters that say yes to req, and all nodes that have answered, including this

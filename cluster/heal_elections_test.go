@@ -152,3 +152,23 @@ func TestOldCopyFindsAVoterThatHasMoved(t *testing.T) {
 		}
 	})
 }
+
+func TestRestartedNodeAwaitsASilentCandidateForTheWholeTime(t *testing.T) {
+	t.Parallel()
+	clustertest.InVirtualTime(t, func(t *testing.T) {
+		c := newTestCluster(t, nil)
+		nodes := c.three()
+		for _, n := range nodes {
+			c.kill(n)
+		}
+		g := c.mustStart(nodes[0].id, nodes[0].peerAddr, 3).group
+		began := time.Now()
+		grants := func() bool { return replicas{g}.MayElect(nodes[1].ID(), 1000, 1000) }
+		for preVote, vote := grants(), grants(); !preVote && !vote; preVote, vote = grants(), grants() {
+			time.Sleep(g.cfg.Timing.Heartbeat)
+		}
+		if waited := time.Since(began); waited < callAwaited || waited > 2*callAwaited {
+			t.Errorf("it has voted after %v, want %v", waited, callAwaited)
+		}
+	})
+}

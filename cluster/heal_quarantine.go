@@ -34,6 +34,8 @@ import (
 //     term before it asks for votes, so every forgotten vote, and every leader that this node has
 //     forgotten to have deposed, is of a lower term. A candidate that was set back too has
 //     forgotten the votes that it got.
+//
+// Before the cluster serves again, its log skips the indexes of the lost entries (heal_skip.go).
 
 // quarantine knows whether this node may take part in its cluster, and saves that.
 type quarantine struct {
@@ -142,9 +144,18 @@ func (q *quarantine) onProbation(applied datadir.Mark) bool {
 }
 
 // resume lets this node vote again.
-func (n *Node) resume(readmission datadir.Pardon) {
-	g := n.group
-	err := g.supervisor.resume(func() error { return g.quarantine.saveReadmission(&readmission) })
+func (n *Node) resume(d decision) {
+	g, readmission := n.group, d.readmission
+	skipDue := readmission.Term
+	if d.cannotSkip != "" {
+		skipDue = 0
+	}
+	err := g.supervisor.resume(func() error {
+		if err := g.saveSkipDue(skipDue); err != nil {
+			return err
+		}
+		return g.quarantine.saveReadmission(&readmission)
+	})
 	if err != nil {
 		n.noteStep(triage.Step{Reason: "its own disk: " + err.Error()})
 		return
@@ -153,6 +164,10 @@ func (n *Node) resume(readmission datadir.Pardon) {
 	n.step.Store(nil)
 	n.log.Warn("too few voters have a sound data directory, but all members answer: the cluster goes on with the log that contains all others; "+
 		"writes that only the lost states of the directories had are gone", "log_ends_with", readmission.Floor.String())
+	if skipDue == 0 {
+		n.log.Warn("revisions, fencing tokens and cursors from after the snapshots will be issued again, because a member runs release 0.11 or earlier",
+			"member", datadir.NameOf(d.cannotSkip))
+	}
 }
 
 // reviewReadmission asks again while no leader was elected since the readmission. The node with the

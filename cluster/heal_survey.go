@@ -12,6 +12,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
 	"github.com/raftcask/raftcask/cluster/internal/triage"
 	"github.com/raftcask/raftcask/fsm"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/restored"
 )
 
@@ -34,6 +35,8 @@ type logReport struct {
 	Applied   uint64    `json:"applied,omitempty"`
 	Point     fsm.Point `json:"point,omitzero"` // of the entry Applied
 	Manual    bool      `json:"manual,omitempty"`
+
+	CanSkip bool `json:"can_skip,omitempty"` // false from release 0.11 or earlier (heal_skip.go)
 }
 
 func (r *logReport) hasVoter(id string) bool {
@@ -44,6 +47,7 @@ func (r *logReport) hasVoter(id string) bool {
 func (g *Group) reportLog() *logReport {
 	applied, servers := g.lastApplied(), g.servers()
 	r := &logReport{End: applied, Term: g.stable.Term(), Readmitted: g.quarantine.onProbation(applied), Applied: applied.Index, Point: g.logs.Point(applied.Index), Manual: g.cfg.OnHeal == nil}
+	r.CanSkip = g.cfg.MaxLevel >= keyspace.LevelHealing // otherwise countVote asks no voter
 	r.Voters, _ = votersOf(servers, "")
 	for _, server := range servers {
 		r.Members = append(r.Members, string(server.ID))
@@ -99,6 +103,9 @@ func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
 			continue
 		}
 		d.readmission.Term = max(d.readmission.Term, a.Log.Term+1)
+		if !a.Log.CanSkip {
+			d.cannotSkip = id
+		}
 		remembered = slices.Concat(remembered, a.Log.Voters, a.Log.Earlier, a.Log.Members, a.Log.Witnesses)
 		outvoted := a.Disk != nil && a.Disk.Fault == datadir.LastCopy // it will never be a candidate
 		order := a.Log.End.Compare(best.End)

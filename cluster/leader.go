@@ -66,6 +66,9 @@ func (s *raftInstance) establish(ctx context.Context) {
 	if err == nil {
 		err = s.group.quarantine.takesPart() // an only voter needs nobody's vote
 	}
+	if err == nil {
+		err = s.skipIfDue(ctx, term)
+	}
 	if err != nil {
 		if ctx.Err() == nil {
 			s.group.log.Info("leadership was not established: this node was elected, but could not begin to serve", "term", term, "error", err)

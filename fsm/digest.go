@@ -3,7 +3,6 @@ package fsm
 import (
 	"crypto/rand"
 	"encoding/binary"
-	"encoding/json"
 	"fmt"
 	"hash/crc32"
 
@@ -162,23 +161,4 @@ func (l *LogStore) CheckEntries(prevTerm uint64, entries []*raft.Log) error {
 		}
 	}
 	return nil
-}
-
-// snapshotInfo is saved with a snapshot.
-type snapshotInfo struct {
-	raft.SnapshotMeta
-	LogDigest uint32      `json:",omitempty"` // of the log up to the snapshot's last entry
-	Terms     []termStart `json:",omitempty"` // where the terms of that log began
-	Sent      *sending    `json:",omitempty"` // only in a stream, and not from release 0.11 or earlier
-}
-
-// sending is what a sender tells for the receiver's log.
-type sending struct {
-	Reason   string // why the receiver gets a snapshot
-	Unmerged string `json:",omitempty"` // why that is not merged
-}
-
-func parseInfo(data []byte) (*snapshotInfo, error) {
-	info := new(snapshotInfo)
-	return info, json.Unmarshal(data, info)
 }

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/internal/data/snapshotinfo"
 )
 
 // lead adds the entries that a leader writes in a term, takes a snapshot, and compacts the log.
@@ -76,7 +78,7 @@ func TestSnapshotOfAnEarlierVersionIsTaken(t *testing.T) {
 	saved := leader.log.saved()
 	checkpoint, err := leader.store.Checkpoint()
 	must(t, err)
-	info, err := json.Marshal(&snapshotInfo{SnapshotMeta: saved.SnapshotMeta})
+	info, err := json.Marshal(&snapshotinfo.Info{SnapshotMeta: saved.SnapshotMeta})
 	must(t, err)
 	must(t, checkpoint.Save(saved.ID, info))
 	checkpoint.Release()

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/internal/data/snapshotinfo"
 )
 
 const (
@@ -79,7 +81,7 @@ func (o *outgoing) Refresh(ctx context.Context, reason string) (meta *raft.Snaps
 		return nil, "", fmt.Errorf("the members at entry %d are no longer known", transfer.Index())
 	}
 	described := o.logs.describe(transfer.Index(), transfer.Term(), members, membersIndex)
-	described.Sent = &sending{Reason: reason, Unmerged: unmerged}
+	described.Sent = &snapshotinfo.Sending{Reason: reason, Unmerged: unmerged}
 	info, err := json.Marshal(described)
 	if err != nil {
 		return nil, "", err

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/internal/data/snapshotinfo"
 )
 
 // SnapshotStore is raft's snapshot store. A snapshot is a checkpoint in the engine's manifest,
@@ -109,14 +110,14 @@ func (s *SnapshotStore) save(checkpoint *bitcask.Checkpoint, configuration raft.
 }
 
 // describe returns the description of a new snapshot that ends with an entry.
-func (l *LogStore) describe(index, term uint64, configuration raft.Configuration, configurationIndex uint64) *snapshotInfo {
-	return &snapshotInfo{
+func (l *LogStore) describe(index, term uint64, configuration raft.Configuration, configurationIndex uint64) *snapshotinfo.Info {
+	return &snapshotinfo.Info{
 		SnapshotMeta: raft.SnapshotMeta{
 			Version: raft.SnapshotVersionMax, ID: fmt.Sprintf("%d-%d-%d", term, index, time.Now().UnixMilli()),
 			Index: index, Term: term, Configuration: configuration, ConfigurationIndex: configurationIndex,
 		},
 		LogDigest: l.Digest(index, term),
-		Terms:     slices.DeleteFunc(l.terms(index), func(t termStart) bool { return t.Index > index }), // a later snapshot may have been saved
+		Terms:     slices.DeleteFunc(l.terms(index), func(t snapshotinfo.TermStart) bool { return t.Index > index }), // a later snapshot may have been saved
 	}
 }
 
@@ -124,7 +125,7 @@ func (l *LogStore) describe(index, term uint64, configuration raft.Configuration
 func (s *SnapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	var list []*raft.SnapshotMeta
 	for _, c := range s.store.Checkpoints() {
-		info, err := parseInfo(c.Info)
+		info, err := snapshotinfo.Parse(c.Info)
 		if err != nil {
 			return nil, fmt.Errorf("snapshot %q: %w", c.Name, err)
 		}
@@ -236,19 +237,19 @@ type received struct {
 	began     time.Time
 	meta      raft.SnapshotMeta
 	staging   *bitcask.Staging
-	sent      *sending // set by adopt, if the sender has told
+	sent      *snapshotinfo.Sending // set by adopt, if the sender has told
 }
 
 func (r *received) Read([]byte) (int, error) { return 0, io.EOF }
 func (r *received) Close() error             { return nil }
 
 func (r *received) adopt() error {
-	sent, err := parseInfo(r.staging.Info())
+	sent, err := snapshotinfo.Parse(r.staging.Info())
 	if err != nil {
 		return fmt.Errorf("snapshot %q: %w", r.meta.ID, err)
 	}
 	r.sent = sent.Sent
-	info, err := json.Marshal(&snapshotInfo{SnapshotMeta: r.meta, LogDigest: sent.LogDigest, Terms: sent.Terms})
+	info, err := json.Marshal(&snapshotinfo.Info{SnapshotMeta: r.meta, LogDigest: sent.LogDigest, Terms: sent.Terms})
 	if err != nil {
 		return fmt.Errorf("snapshot %q: %w", r.meta.ID, err)
 	}
@@ -259,7 +260,7 @@ func (r *received) adopt() error {
 
 // facts returns the attributes for the log.
 func (r *received) facts() []any {
-	sent := cmp.Or(r.sent, &sending{Reason: "the sender's log lacks entries that this node needs", Unmerged: "the sender runs release 0.11 or earlier"})
+	sent := cmp.Or(r.sent, &snapshotinfo.Sending{Reason: "the sender's log lacks entries that this node needs", Unmerged: "the sender runs release 0.11 or earlier"})
 	facts := []any{"reason", sent.Reason, "bytes", r.meta.Size, "took", time.Since(r.began).Round(time.Millisecond), "merged", sent.Unmerged == ""}
 	if sent.Unmerged != "" {
 		facts = append(facts, "because", sent.Unmerged)

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/internal/data/snapshotinfo"
 )
 
 // Each snapshot has a list of the first entry of each term in the log that it replaces. With this
@@ -15,14 +16,8 @@ import (
 // a random extension (addDigests). So if two logs have the same first entry in a term, the same
 // leader wrote that term in both, and they have the same entries in it, as far as both go.
 
-// termStart is the first entry of a term.
-type termStart struct {
-	Index, Term uint64
-	Digest      uint32 // of the log up to this entry; 0 if an older version wrote the entry, without a random extension
-}
-
-func startWith(e *bitcask.Entry) termStart {
-	start := termStart{Index: e.Index, Term: e.Term}
+func startWith(e *bitcask.Entry) snapshotinfo.TermStart {
+	start := snapshotinfo.TermStart{Index: e.Index, Term: e.Term}
 	kind := raft.LogType(e.Kind)
 	if _, rest, _ := splitExtension(e.Ext); kind != raft.LogNoop || len(rest) > 0 {
 		start.Digest = digestOf(&raft.Log{Index: e.Index, Term: e.Term, Type: kind, Data: e.Data, Extensions: e.Ext})
@@ -34,9 +29,9 @@ func startWith(e *bitcask.Entry) termStart {
 // compared.
 const keptTerms = 256
 
-// startOf returns the start of the term to which an entry belongs, or the zero termStart if the
+// startOf returns the start of the term to which an entry belongs, or the zero value if the
 // list begins later.
-func startOf(terms []termStart, index uint64) (start termStart) {
+func startOf(terms []snapshotinfo.TermStart, index uint64) (start snapshotinfo.TermStart) {
 	for _, t := range terms {
 		if t.Index <= index {
 			start = t
@@ -48,7 +43,7 @@ func startOf(terms []termStart, index uint64) (start termStart) {
 // terms returns the first entry of each term, at least up to the index upTo. If an older version
 // made the snapshot, the list has only terms that began after the snapshot. If an entry cannot be
 // read, the list is empty.
-func (l *LogStore) terms(upTo uint64) []termStart {
+func (l *LogStore) terms(upTo uint64) []snapshotinfo.TermStart {
 	for {
 		saved := l.saved()
 		list, err := l.termsBehind(saved, upTo)
@@ -65,7 +60,7 @@ func (l *LogStore) terms(upTo uint64) []termStart {
 
 // termsBehind returns the snapshot's list of terms, followed by the terms that began in the log
 // after the snapshot.
-func (l *LogStore) termsBehind(saved *snapshotInfo, upTo uint64) (list []termStart, err error) {
+func (l *LogStore) termsBehind(saved *snapshotinfo.Info, upTo uint64) (list []snapshotinfo.TermStart, err error) {
 	next, term := uint64(1), uint64(0)
 	if saved != nil {
 		list, next, term = slices.Clone(saved.Terms), saved.Index+1, saved.Term
@@ -88,9 +83,9 @@ func (l *LogStore) termsBehind(saved *snapshotInfo, upTo uint64) (list []termSta
 }
 
 // saved returns the saved snapshot's description, nil if there is none.
-func (l *LogStore) saved() *snapshotInfo {
+func (l *LogStore) saved() *snapshotinfo.Info {
 	for _, c := range l.store.Checkpoints() {
-		if info, err := parseInfo(c.Info); err == nil {
+		if info, err := snapshotinfo.Parse(c.Info); err == nil {
 			return info
 		}
 	}
@@ -137,7 +132,7 @@ func (p Point) Compare(other Point) (same, known bool) {
 
 // checkSnapshot refuses a snapshot of a log that lacks entries that this node has committed.
 func (l *LogStore) checkSnapshot(data []byte) error {
-	info, err := parseInfo(data)
+	info, err := snapshotinfo.Parse(data)
 	if err != nil {
 		return err
 	}

@@ -238,9 +238,6 @@ func (o *offline) beginWithSnapshot() error {
 			return err
 		}
 	}
-	if err := o.raiseEtcdRevision(term); err != nil {
-		return err
-	}
 	if err := o.skipIndexes(); err != nil {
 		return err
 	}

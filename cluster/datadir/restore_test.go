@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/host"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/vfstest"
@@ -34,7 +35,7 @@ func TestRestoreIntoWhatOperatorsHave(t *testing.T) {
 			must(t, err)
 			again, err := Inspect(dir)
 			must(t, err)
-			if r.Keys != 10 || r.Applied < 10+skipped || r.NodeID != "r1" || again.Keys != 10 || again.ClusterID != r.ClusterID || again.Interrupted || again.Term != 4 {
+			if r.Keys != 10 || r.Applied < 10+keyspace.SkippedIndexes || r.NodeID != "r1" || again.Keys != 10 || again.ClusterID != r.ClusterID || again.Interrupted || again.Term != 4 {
 				t.Errorf("restored %+v, found %+v", r, again)
 			}
 			if older := (&Recovery{LastTerm: again.AppliedTerm, Last: again.Applied - 1}); !again.NewerThan(older) {

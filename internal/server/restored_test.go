@@ -115,11 +115,19 @@ func (r *rack) addReplica(logBytes int64) *rackMachine {
 	m := &rackMachine{rack: r, name: "replica", ip: r.machines[len(r.machines)-1].ip.Next(), disk: simdisk.NewMem()}
 	m.free.Store(1 << 40)
 	r.machines = append(r.machines, m)
+	before := r.machines[0].change
+	joins := func(cfg *Config) {
+		if before != nil {
+			before(cfg)
+		}
+		cfg.BootstrapExpect = 0
+	}
 	for _, each := range r.machines {
-		each.change = func(cfg *Config) { cfg.BootstrapExpect = 0 }
+		each.change = joins
 	}
 	m.change = func(cfg *Config) {
-		cfg.BootstrapExpect, cfg.NonVoter = 0, true
+		joins(cfg)
+		cfg.NonVoter = true
 		cfg.Limits.SnapshotBytes, cfg.Limits.TrailingBytes = 2*logBytes, logBytes
 	}
 	m.start()
@@ -136,10 +144,7 @@ func (r *rack) awaitReady() {
 
 // restoreBefore stops and marks all nodes. Only the last machine keeps what happens in later.
 func (r *rack) restoreBefore(later func()) {
-	var snapshots []*simdisk.Mem
-	for _, m := range r.machines {
-		snapshots = append(snapshots, m.disk.KillClone())
-	}
+	snapshots := r.snapshotVolumes()
 	later()
 	r.set("order", "paid")
 	time.Sleep(2 * time.Second)

@@ -29,7 +29,8 @@ has removed nodes, name all current members in --members. It then waits for thos
 
 A marked node neither votes nor serves with its old data. If the other nodes have a
 leader, it copies their data. Otherwise it waits until all members answer, and the
-cluster goes on with the newest data among them.
+cluster goes on with the newest data among them. Revisions and fencing tokens then
+skip ahead, so that none is issued twice.
 
 The command changes only identity.json, keeps its owner, and can be repeated.`,
 		func(cmd *cobra.Command, _ *options, args []string) (cli.Result, bool, error) {
@@ -105,8 +106,6 @@ func markRestored(on *cli.Computer, dir string, members []string) (r marked, err
 func (m marked) WriteText(w io.Writer) error {
 	_, err := fmt.Fprintf(w, "marked %s (node %s) as restored\n"+
 		"Mark every other restored directory, and start the nodes in any order, with all current members in --join:\n"+
-		"a snapshot does not know those that joined later. \"raftcask cluster status\" says whom they wait for.\n"+
-		"If all nodes go back in time, revisions and the fencing tokens of locks go back too. To keep them rising,\n"+
-		"run \"raftcask cask backup\" on the newest directory instead, and \"raftcask restore\" that backup.\n", m.Dir, m.NodeID)
+		"a snapshot does not know those that joined later. \"raftcask cluster status\" says whom they wait for.\n", m.Dir, m.NodeID)
 	return err
 }

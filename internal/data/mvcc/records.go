@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"strings"
-	"time"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
@@ -81,13 +80,14 @@ func (s *store) loadState() (State, uint64) {
 	return state, index
 }
 
-// Restored returns the record keyspace.EtcdState for a cluster that begins with older data.
-func Restored(record []byte, now time.Time) ([]byte, error) {
+// Restored returns the record keyspace.EtcdState for a cluster that goes on with older data, and
+// whose log skips to the given index.
+func Restored(record []byte, index uint64) ([]byte, error) {
 	s, err := decodeState(record)
 	if err != nil {
 		return nil, err
 	}
-	s.raise(now)
+	s.raise(index)
 	return s.encode(), nil
 }
 
@@ -102,13 +102,16 @@ func NeedsRaise(records Records) bool {
 	return !found
 }
 
-// raise goes to a revision above all that a lost cluster has given out, and compacts everything
-// before it, so every watcher learns that it must list again. The revision also follows the clock,
-// by 100,000 a second, so that it is above those of an earlier restore of the same backup. It stays
-// below 10^14, up to which Lua prints numbers in full, until the year 2056.
-func (s *State) raise(now time.Time) {
-	since := now.UnixMicro() - time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC).UnixMicro()
-	s.jump(max(s.Revision+1<<32, since/10))
+// raise goes to a revision above all that a lost history has given out, and compacts everything
+// before it, so every watcher learns that it must list again. It takes the index to which the log
+// has skipped. That index follows the clock, faster than revisions rise, so it is also above the
+// revisions of an earlier restore. Only imported revisions can be higher.
+func (s *State) raise(index uint64) {
+	if revision := int64(index); revision > s.Revision {
+		s.jump(revision)
+	} else {
+		s.jump(s.Revision + 1<<32)
+	}
 }
 
 // jump goes to a revision that has no events and no history.

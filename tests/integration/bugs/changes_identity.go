@@ -36,7 +36,7 @@ var identityChanges = []change{
 	}},
 	// After a restart, a voter never votes for a candidate that it cannot call.
 	{"candidate-is-sought-for-ever", "cluster TestMajorityElectsALeaderThatAVoterCannotFind", `nobody leads`, edits{
-		{"cluster/heal_elections.go", `c.of[id]++`, ``},
+		{"cluster/heal_elections.go", `c.of[id] = w`, ``},
 	}},
 	// Members look for a seed too late to keep it from founding a second cluster.
 	{"lost-seed-is-sought-late", "cluster/internal/gossip TestSeedWithoutItsVolumeIsFoundBeforeItFoundsASecondCluster", `knows no cluster`, edits{
