@@ -37,8 +37,11 @@ func (c *Client) changes(r Request) (reply command.Reply) {
 	if w.blocks {
 		defer c.endWait(&reply)
 	}
-	if r.call.DB != 0 {
-		return command.Err("ERR CHANGES watches only database 0")
+	if r.call.DB != 0 && (len(w.keys) == 0 || len(w.prefixes) > 0) {
+		return command.Err("ERR CHANGES watches only database 0, unless it names whole keys with KEY")
+	}
+	for i, key := range w.keys {
+		w.keys[i] = keyspace.InDatabase(r.call.DB, key)
 	}
 	if len(w.keys)+len(w.prefixes) == 0 { // all keys, so the user must be allowed to read them all
 		w.prefixes = [][]byte{{}}
@@ -63,7 +66,10 @@ func (c *Client) changes(r Request) (reply command.Reply) {
 
 // valueAt is feed.Limits.ValueAt. The store has applied the entries that the feed returns.
 func (c *Client) valueAt(key []byte, revision uint64) ([]byte, error) {
-	reply := c.d.backend.Peek(command.ValueAt(key, revision))
+	db, key, _ := keyspace.SplitDatabase(key)
+	call := command.ValueAt(key, revision)
+	call.DB = db
+	reply := c.d.backend.Peek(call)
 	if reply.IsErr() {
 		return nil, errors.New(reply.Text())
 	}
@@ -191,7 +197,8 @@ func eventsReply(events []feed.Event) command.Reply {
 	rows, cells := make([]command.Reply, len(events)), make([]command.Reply, fields*len(events))
 	for i, e := range events {
 		row := cells[fields*i : fields*(i+1)]
-		row[0], row[1], row[2], row[3] = opWords[e.Op], command.Bulk(e.Key), command.Nil(), command.Nil()
+		_, key, _ := keyspace.SplitDatabase(e.Key)
+		row[0], row[1], row[2], row[3] = opWords[e.Op], command.Bulk(key), command.Nil(), command.Nil()
 		if e.Value != nil {
 			row[2] = command.Bulk(e.Value)
 		}

@@ -77,7 +77,7 @@ func TestDatabasesKeepTheirKeysApart(t *testing.T) {
 	wantAnswers(t, one, "SELECT 1 → OK")
 	harness.Eventually(t, time.Minute, "the first write", func() error { return wantInt(one.Do("SETNX", "k", "one"), 1) })
 	wantAnswers(t, zero, "GET k → <nil>", "SET k zero → OK", "DBSIZE → 1", "SELECT 16 → DB index is out of range", "GET k → does not exist", "SELECT 0 → OK")
-	wantAnswers(t, one, "GET k → one", "CLIENT INFO → flags=N db=1 ", "CHANGES → only database 0",
+	wantAnswers(t, one, "GET k → one", "CLIENT INFO → flags=N db=1 ", "CHANGES → only database 0", "CHANGES PREFIX k → only database 0",
 		"ONCE slot 1 INCR n → 1", "ONCE slot 1 INCR n → 1", "PEXPIRE n 100000 → 1", "KEYS n* → [n]",
 		"CONFIG GET databases → [databases 16]",
 		// A script begins in the connection's database, and its SELECT ends with it.
@@ -143,4 +143,23 @@ func TestCollectionsPageWorks(t *testing.T) {
 	harness.Need(t, "redis-cli", "--version")
 	c := harness.StartCluster(t, 1)
 	wantInOrder(t, harness.RunPage(t, "collections.md", c.Nodes...), "2\nresize:17\n2\n1\nhash\n", "\n-1\n1\n", "OK\n1\n", "db2:keys=1")
+}
+
+func TestChangesOfWholeKeysStayInTheirDatabase(t *testing.T) {
+	t.Parallel()
+	n := harness.StartCluster(t, 1).Nodes[0]
+	awaitReply(t, n, "INFO raft", "raft_feature_level:7")
+	one, zero := harness.DialRedis(t, n.Resp), harness.DialRedis(t, n.Resp)
+	one.Do("SELECT", "1")
+	one.Do("SET", "other", "1") // otherwise FLUSHDB would flush all databases
+	cursor := fmt.Sprint(one.Do("CHANGES", "KEY", "k").([]any)[0])
+	wantAnswers(t, zero, "SET k zero → OK", "FLUSHDB → OK")
+	wantAnswers(t, one, "SET k one → OK", "DEL k → 1", "SETBIT k 600000 1 → 0", "SETBIT k 1 1 → 0")
+	var got []string
+	for _, event := range one.Do("CHANGES", "KEY", "k", "AFTER", cursor).([]any)[1].([]any) {
+		got = append(got, fmt.Sprintf("%.9s", fmt.Sprint(event.([]any)[:3]...)))
+	}
+	if len(got) != 4 || got[0] != "setkone" || !strings.HasPrefix(got[1], "delk") || !strings.HasPrefix(got[3], "setk@\x00") {
+		t.Errorf("the events are %q", got)
+	}
 }
