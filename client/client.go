@@ -109,6 +109,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/raftcask/raftcask/client/internal/handover"
 	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
@@ -259,6 +260,7 @@ type core struct {
 
 	receipts receipts
 	pops     popGroup
+	waiters  *handover.Waiters
 
 	smallWrites, largeWrites *outflow
 
@@ -282,7 +284,7 @@ func New(opts Options) (*Client, error) {
 	if err := opts.fill(); err != nil {
 		return nil, err
 	}
-	c := &core{opts: opts, suspicion: suspicion, smallWrites: newOutflow(), largeWrites: newOutflow()}
+	c := &core{opts: opts, suspicion: suspicion, smallWrites: newOutflow(), largeWrites: newOutflow(), waiters: handover.NewWaiters()}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.pops.closing, c.pops.stop = context.WithCancel(context.Background())
 	c.nodes = newTopology(c)
@@ -294,13 +296,19 @@ func New(opts Options) (*Client, error) {
 // never fails.
 //
 // Close first waits up to 3 s for the pops in flight, which return their jobs to their callers. So
-// wait for your workers before the program exits.
+// wait for your workers before the program exits. Meanwhile, the waiters of package lock get up to
+// 1 s to leave their lines.
 func (c *Client) Close() error {
+	awaitWaiters := c.waiters.Close()
 	c.pops.close(c.disconnect)
+	awaitWaiters()
 	c.disconnect()
 	c.running.Wait()
 	return nil
 }
+
+// LockWaiters is only for package lock.
+func (c *Client) LockWaiters() *handover.Waiters { return c.waiters }
 
 // disconnect ends all calls and connections.
 func (c *core) disconnect() {

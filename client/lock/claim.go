@@ -44,12 +44,13 @@ type manner string
 const (
 	mannerWait  manner = "wait"  // join the line if the lock is taken
 	mannerTry   manner = "try"   // respect the line, but do not join it
+	mannerPoll  manner = "poll"  // leave the line, and take the lock whenever it is free
 	mannerPlain manner = "plain" // use neither the line nor RANGE
 )
 
 // answer is the result of an attempt.
 type answer struct {
-	// sent is when the attempt began. The lock or the place lasts for one time to live from then.
+	// sent is when the attempt began. The life of the lock or the place counts from then.
 	sent time.Time
 	// holds is true if the claim is the holder. Its token may still be 0, which means none.
 	holds bool
@@ -88,8 +89,11 @@ func (c *claim) acquire(ctx context.Context, m manner) (token int64, until time.
 			waited = true
 			w.follow(ctx, a)
 			token = w.wait(ctx, min(a.pause, time.Until(a.sent.Add(c.ttl/3)), longestWait))
-			// With less time left, the first renewal might not survive a failover.
-			if token > 0 && time.Until(until) > c.ttl/2 {
+			// A handed lock ends when the place would have ended. With less than half of that time
+			// left, the first renewal might not survive a failover.
+			life := min(c.ttl, longestPlace)
+			until = renewal.End(a.sent, life)
+			if token > 0 && time.Until(until) > life/2 {
 				return token, until, nil
 			}
 		}
@@ -102,6 +106,9 @@ func (c *claim) acquire(ctx context.Context, m manner) (token int64, until time.
 // attempt asks for the lock once. The cluster may refuse the line: at full memory, at a low feature
 // level, or to a user who lacks one of its commands. The lock then works without the line.
 func (c *claim) attempt(ctx context.Context, m manner) (answer, error) {
+	if m == mannerWait && c.client.LockWaiters().CannotWatch.Load() {
+		m = mannerPoll
+	}
 	a, err := c.send(ctx, m)
 	if _, refused := errors.AsType[*client.ServerError](err); refused && !passes(err) {
 		return c.send(ctx, mannerPlain)
@@ -129,7 +136,7 @@ func (c *claim) send(ctx context.Context, m manner) (answer, error) {
 		sent: sent, holds: token >= 0, token: token, pause: time.Duration(pauseMillis) * time.Millisecond,
 		inLine: ticket > 0, first: first == 1, revision: revision,
 	}
-	if a.inLine {
+	if a.inLine || m == mannerPoll {
 		c.ticket = ticket
 	}
 	c.stored = c.stored || a.holds || a.inLine

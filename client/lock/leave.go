@@ -42,7 +42,11 @@ func (c *claim) withdraw(ctx context.Context) {
 		return
 	}
 	left := make(chan departure, 1)
-	go func() { left <- c.leave(ctx) }()
+	_, done := c.client.LockWaiters().Enter()
+	go func() {
+		defer done()
+		left <- c.leave(ctx)
+	}()
 	await(left, withdrawWait)
 }
 

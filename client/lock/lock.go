@@ -59,12 +59,16 @@ type Options struct {
 	// Tokens still rise. Programs of release 0.10 or older must not use the same lock, because
 	// their tokens would begin at 1 again. A key that a holder without this option has left stays.
 	LeaveNoKeys bool
+	// StopTime is how long before Lock.Deadline the work must begin to stop. Renewals begin that
+	// much earlier, by at most a sixth of the time to live, so the work outlasts the same failovers.
+	StopTime time.Duration
 }
 
 // Acquire waits in line for the lock and takes it. If this process dies, the lock is free again
 // after ttl. ttl must be at least a second. With two or more, the lock survives a leader that falls
-// silent. Acquire continues through failures of the cluster until ctx ends. It then takes up to
-// half a second to leave the line. If the cluster is out of reach, its place expires within ttl.
+// silent. Acquire continues through failures of the cluster until ctx ends, or the Client is closed.
+// It then takes up to half a second to leave the line. If the cluster is out of reach, its place
+// expires within ttl, and within 15 s.
 func Acquire(ctx context.Context, c *client.Client, name string, ttl time.Duration) (*Lock, error) {
 	return Options{}.Acquire(ctx, c, name, ttl)
 }
@@ -92,7 +96,15 @@ func (o Options) acquire(ctx context.Context, c *client.Client, name string, ttl
 		return nil, fmt.Errorf("lock: a time to live of %v: it must be at least 1 s", ttl)
 	}
 	own := &claim{Options: o, client: c, name: name, id: crand.Text(), ttl: ttl}
-	token, until, err := own.acquire(ctx, m)
+	closing, done := c.LockWaiters().Enter()
+	defer done()
+	waiting, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(closing, cancel)()
+	token, until, err := own.acquire(waiting, m)
+	if closing.Err() != nil && ctx.Err() == nil { // a lock could not be renewed
+		own.token, err = token, fmt.Errorf("lock: take %q: %w", name, client.ErrClosed)
+	}
 	if err != nil {
 		own.withdraw(ctx)
 		return nil, err
@@ -105,6 +117,9 @@ func (o Options) acquire(ctx context.Context, c *client.Client, name string, ttl
 	go l.renew()
 	return l, nil
 }
+
+// briefHold is how long a handed lock waits for its first renewal, so that a short turn needs none.
+const briefHold = 100 * time.Millisecond
 
 // renew keeps the lock until its context ends.
 func (l *Lock) renew() {
@@ -119,8 +134,15 @@ func (l *Lock) renew() {
 		}
 		return err
 	}
+	if c.ttl > longestPlace && time.Until(l.until) < longestPlace { // it was handed over with the short life of a place
+		select {
+		case <-time.After(briefHold):
+		case <-l.ctx.Done():
+			return
+		}
+	}
 	var err error
-	l.until, err = renewal.Keep(l.ctx, l.until, c.ttl, set, passes)
+	l.until, err = renewal.KeepEarly(l.ctx, l.until, c.ttl, c.StopTime, set, passes)
 	switch {
 	case err == nil:
 	case !time.Now().Before(l.until):
@@ -163,6 +185,8 @@ func (l *Lock) Context() context.Context { return l.ctx }
 // is over.
 func (l *Lock) Release() error {
 	begin := time.Now()
+	_, done := l.claim.client.LockWaiters().Enter()
+	defer done()
 	l.end(context.Canceled)
 	<-l.renewed
 	held := begin.Before(l.until) && !errors.Is(context.Cause(l.ctx), ErrLost)
@@ -192,6 +216,14 @@ func Lead(
 func (o Options) Lead(
 	ctx context.Context, c *client.Client, name string, ttl time.Duration, fn func(ctx context.Context, token int64) error,
 ) error {
+	// If ctx has ended, fn is about to return. Close then waits briefly for the release.
+	closing, done := c.LockWaiters().Enter()
+	defer done()
+	defer context.AfterFunc(closing, func() {
+		if ctx.Err() == nil {
+			done()
+		}
+	})()
 	for {
 		l, err := o.Acquire(ctx, c, name, ttl)
 		if err != nil {

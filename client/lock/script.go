@@ -6,12 +6,16 @@ package lock
 //	NAME:token         the last token; with LeaveNoKeys it expires, and a release deletes it
 //	NAME:lock-line     a sorted set of the waiters' ids, by their tickets
 //	NAME:lock-line:ID  a waiter's place; it expires unless the waiter repeats its attempt
-//	NAME:lock-state    a hash with the times of the gaps, and the waiters' shortest time to live
+//	NAME:lock-state    a hash with the times of the gaps, and the shortest life of a place
 //
 // NAME alone decides who holds the lock. The last three keys only decide who comes next, so losing
 // them does no more harm than a change of order. They expire with the last place.
 
-import "github.com/raftcask/raftcask/client"
+import (
+	"time"
+
+	"github.com/raftcask/raftcask/client"
+)
 
 // script runs one of the two functions in operationsLua. KEYS are NAME and NAME:token. ARGV has the
 // function's name, the caller's id, its time to live in ms, and the function's arguments. One
@@ -21,11 +25,14 @@ var script = client.NewScript(commonLua + tokensLua + lineLua + gapsLua + operat
 const (
 	tokenSuffix = ":token"
 	placeInfix  = ":lock-line:"
+	// longestPlace limits the life of a place, and so the delay by dead waiters. commonLua has it too.
+	longestPlace = 14 * time.Second
 )
 
 const commonLua = `
 local call, may = redis.call, redis.acl_check_cmd
 local name, counter, me, ttl = KEYS[1], KEYS[2], ARGV[2], tonumber(ARGV[3])
+local placeLife = math.min(ttl, 14000)
 local line, state = name .. ':lock-line', name .. ':lock-state'
 local function place(id) return name .. '` + placeInfix + `' .. id end
 `
@@ -77,7 +84,7 @@ end
 //
 // A handed lock expires when the place would have expired. So the waiter can tell the lock's end by
 // its own clock, however late it hears of the lock. And waiters that die together are all gone
-// after one time to live, whether or not some of them were handed the lock.
+// after the life of a place, whether or not some of them were handed the lock.
 //
 // A ticket is at least the cluster's revision. So a waiter whose place has expired in an outage can
 // return with its ticket, ahead of those who came later.
@@ -121,7 +128,7 @@ local function handOver(id, floor)
 end
 
 local function outlastMe(key)
-  if call('PTTL', key) < ttl then call('PEXPIRE', key, ttl) end
+  if call('PTTL', key) < placeLife then call('PEXPIRE', key, placeLife) end
 end
 `
 
@@ -175,7 +182,7 @@ end
 // operationsLua has what callers ask for. Both functions may be repeated.
 //
 // attempt takes the lock, or else joins the line or renews the caller's place. It returns the
-// fields of an answer. A waiter must return within the shortest time to live in the line, because
+// fields of an answer. A waiter must return within the shortest life of a place, because
 // the lock may be handed to a waiter that then dies.
 //
 // leave gives up the lock and the place, and returns 1 if the caller was the holder. If an attempt
@@ -185,11 +192,11 @@ local function join(number, fate, ticket, pause)
   local revision = clusterRevision(place(me))
   if ticket == 0 then ticket = tonumber(call('ZSCORE', line, me) or newTicket(revision)) end
   call('ZADD', line, ticket, me)
-  call('SET', place(me), number .. ' ' .. fate, 'PX', ttl)
+  call('SET', place(me), number .. ' ' .. fate, 'PX', placeLife)
   outlastMe(line)
-  local shortest = tonumber(call('HGET', state, 'ttl') or ttl + 1)
-  if ttl < shortest then
-    call('HSET', state, 'ttl', ttl)
+  local shortest = tonumber(call('HGET', state, 'ttl') or placeLife + 1)
+  if placeLife < shortest then
+    call('HSET', state, 'ttl', placeLife)
     call('HSETNX', state, 'due', now() + gapsPerInterval * shortestGap)
   end
   outlastMe(state)
@@ -202,9 +209,23 @@ local function untilExpiry()
   return left < 0 and ttl or left + 1
 end
 
+local function leaveLine(inDoubt)
+  local wasFirst = false
+  if call('EXISTS', line) == 1 then
+    wasFirst = firstWaiter() == me
+    call('ZREM', line, me)
+  end
+  if inDoubt then call('SET', place(me), 'left', 'PX', ttl) else call('DEL', place(me)) end
+  return wasFirst
+end
+
 local function attempt(manner, number, fate, ticket)
   local lined = manner ~= 'plain' and mayUseLine()
   if lined and call('GET', place(me)) == 'left' then return {-1, ttl, 0, 0, 0} end
+  if manner == 'poll' then
+    if lined and ticket ~= '0' then leaveLine(false) end
+    lined = false
+  end
   local holder = call('GET', name)
   local first = lined and firstWaiter()
   local gapLeft = first and advanceGap(holder) or 0
@@ -223,16 +244,6 @@ local function attempt(manner, number, fate, ticket)
   local pause = gapLeft > 0 and gapLeft or untilExpiry()
   if lined and manner == 'wait' then return join(number, fate, tonumber(ticket), pause) end
   return {-1, pause, 0, 0, 0}
-end
-
-local function leaveLine(inDoubt)
-  local wasFirst = false
-  if call('EXISTS', line) == 1 then
-    wasFirst = firstWaiter() == me
-    call('ZREM', line, me)
-  end
-  if inDoubt then call('SET', place(me), 'left', 'PX', ttl) else call('DEL', place(me)) end
-  return wasFirst
 end
 
 local function leave(inDoubt)

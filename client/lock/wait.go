@@ -22,9 +22,13 @@ const (
 	longestPause = 200 * time.Millisecond
 )
 
+// refusedInDatabase is the answer of 0.11 and earlier to a watch outside database 0.
+const refusedInDatabase = "ERR CHANGES watches only database 0"
+
 // watcher watches a claim's place, so that a release wakes only the waiter that gets the lock. The
 // first waiter and those without a place watch the lock's key too, because not every holder hands
 // the lock over. If the cluster has no watches yet, or the user may not use them, the claim polls.
+// It tries another watch after each longestWait, because the cluster may have been upgraded.
 //
 // Its fields belong to the goroutine of Acquire.
 type watcher struct {
@@ -35,8 +39,9 @@ type watcher struct {
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 	notices chan notice
-	polls   bool
-	pause   time.Duration
+	// pollsUntil is when a watch that has failed is tried again.
+	pollsUntil time.Time
+	pause      time.Duration
 }
 
 // notice ends a wait. With a token or an error, it is the last one of its watch.
@@ -62,7 +67,7 @@ func (w *watcher) follow(ctx context.Context, a answer) {
 	if a.first || !a.inLine {
 		keys = append(keys, w.claim.name)
 	}
-	if w.polls || slices.Equal(keys, w.keys) {
+	if w.polls() || slices.Equal(keys, w.keys) {
 		return
 	}
 	w.stop()
@@ -70,6 +75,8 @@ func (w *watcher) follow(ctx context.Context, a answer) {
 	w.keys = keys
 	w.running.Go(func() { w.claim.watch(ctx, keys, a.revision, w.notices) })
 }
+
+func (w *watcher) polls() bool { return time.Now().Before(w.pollsUntil) }
 
 func (w *watcher) stop() {
 	w.cancel()
@@ -79,14 +86,16 @@ func (w *watcher) stop() {
 // wait returns the token if the latest attempt is handed the lock. It returns 0 when another
 // attempt is worthwhile, after the timeout, or when ctx ends.
 func (w *watcher) wait(ctx context.Context, timeout time.Duration) (token int64) {
-	if w.polls {
+	if w.polls() {
 		timeout = min(timeout, w.nextPause())
 	}
 	select {
 	case n := <-w.notices:
 		if n.isLast() {
 			w.keys = nil
-			w.polls = n.err != nil && !errors.Is(n.err, client.ErrTooOld)
+		}
+		if n.err != nil && !errors.Is(n.err, client.ErrTooOld) {
+			w.pollsUntil = time.Now().Add(longestWait)
 		}
 		if n.attempt == w.claim.attempts {
 			return n.token
@@ -111,6 +120,9 @@ func (c *claim) watch(ctx context.Context, keys []string, revision int64, notice
 		opts = append(opts, client.After(client.CursorAt(revision)))
 	}
 	for changes, err := range c.client.WatchKeys(ctx, keys, opts...) {
+		if refused, ok := errors.AsType[*client.ServerError](err); err == nil || (ok && refused.Text == refusedInDatabase) {
+			c.client.LockWaiters().CannotWatch.Store(ok)
+		}
 		n, found := c.lastNotice(changes.Events)
 		n.err = err
 		if !found && err == nil && !mayHaveMissed {

@@ -28,7 +28,9 @@ const (
 type locking struct {
 	*holding
 	options lock.Options
-	last    atomic.Pointer[lock.Lock]
+	// database is that of further contenders.
+	database int
+	last     atomic.Pointer[lock.Lock]
 }
 
 func withLocking(t *testing.T, test func(l *locking), changes ...func(cfg *Config)) {
@@ -48,6 +50,8 @@ type contender struct {
 	slowUntil, muteUntil atomic.Int64
 	cancel               context.CancelFunc
 	result               chan *lock.Lock
+	// dead drops all that it sends.
+	dead atomic.Bool
 }
 
 type contenderConn struct {
@@ -56,6 +60,9 @@ type contenderConn struct {
 }
 
 func (c contenderConn) Write(b []byte) (int, error) {
+	if c.of.dead.Load() {
+		return len(b), nil
+	}
 	c.of.scripts.Add(int64(strings.Count(string(b), "EVALSHA")))
 	time.Sleep(time.Until(time.Unix(0, c.of.muteUntil.Load())))
 	return c.Conn.Write(b)
@@ -73,7 +80,7 @@ func (c contenderConn) Read(b []byte) (int, error) {
 // contender returns a program whose user has the ACL rules, or all rights if they are empty.
 func (l *locking) contender(rules string) *contender {
 	c := &contender{result: make(chan *lock.Lock, 1)}
-	opts := client.Options{Dialer: func(ctx context.Context, _, addr string) (net.Conn, error) {
+	opts := client.Options{Database: l.database, Dialer: func(ctx context.Context, _, addr string) (net.Conn, error) {
 		conn, err := l.client.Dial(ctx, addr)
 		return contenderConn{conn, c}, err
 	}}
@@ -88,11 +95,16 @@ func (l *locking) contender(rules string) *contender {
 	var err error
 	c.db, err = client.New(opts)
 	l.must(err)
-	l.stops = append(l.stops, c.die)
+	l.stops = append(l.stops, c.close)
 	return c
 }
 
-func (c *contender) die() { _ = c.db.Close() }
+func (c *contender) close() { _ = c.db.Close() }
+
+func (c *contender) die() {
+	c.dead.Store(true)
+	go c.close()
+}
 
 // acquire returns nil if the contender has canceled or died.
 func (l *locking) acquire(ctx context.Context, c *contender, ttl time.Duration) *lock.Lock {
@@ -220,27 +232,131 @@ func TestLockIsNotDelayedByWaitersThatCancel(t *testing.T) {
 	})
 }
 
-func TestLockIsDelayedByDeadWaitersForOneTTL(t *testing.T) {
-	for _, ttl := range []time.Duration{shortestTTL, lockTTL} {
+func TestLockIsDelayedByDeadWaitersForOneTTLOr15Seconds(t *testing.T) {
+	for _, ttl := range []time.Duration{shortestTTL, lockTTL, time.Hour} {
 		t.Run(ttl.String(), func(t *testing.T) {
 			withLocking(t, func(l *locking) {
 				held := l.take()
 				dead := l.lineUp(6, ttl)
-				alive := l.lineUp(1, lockTTL)
+				alive := l.lineUp(1, max(ttl, lockTTL))
 				for _, c := range dead {
 					c.die()
 				}
 				l.must(held.Release())
-				l.serve(ttl, alive...)
+				l.serve(min(ttl, 15*time.Second), alive...)
 			})
 		})
 	}
 }
 
-func TestLockThatWasHandedOverEndsBeforeTheClusterEndsIt(t *testing.T) {
+func TestLockIsNotDelayedByWaitersThatClose(t *testing.T) {
+	withLocking(t, func(l *locking) {
+		l.moveApart(20 * time.Millisecond)
+		held := l.take()
+		waiters := l.lineUp(3, time.Hour)
+		time.Sleep(time.Second)
+		began := time.Now()
+		waiters[0].cancel()
+		waiters[0].close()
+		waiters[1].close()
+		if took := time.Since(began); took > 2*promptly {
+			t.Errorf("closing took %v", took)
+		}
+		l.must(held.Release())
+		l.serve(2*promptly, waiters[2])
+	})
+}
+
+func TestLeaderThatCancelsAndClosesFreesItsLock(t *testing.T) {
+	withLocking(t, func(l *locking) {
+		leader, leads := l.contender(""), make(chan struct{})
+		ctx, cancel := context.WithCancel(l.ctx)
+		go func() {
+			_ = lock.Lead(ctx, leader.db, "k", time.Hour, func(ctx context.Context, _ int64) error {
+				close(leads)
+				<-ctx.Done()
+				time.Sleep(promptly)
+				return nil
+			})
+		}()
+		<-leads
+		next := l.lineUp(1, time.Hour)
+		cancel()
+		leader.close()
+		l.serve(promptly, next...)
+	})
+}
+
+func TestWaitersDelayCloseForASecondAtMost(t *testing.T) {
+	withLocking(t, func(l *locking) {
+		l.set("k", "holder")
+		waiter := l.lineUp(1, time.Hour)[0]
+		l.kill(l.machines...)
+		began := time.Now()
+		waiter.close()
+		if took := time.Since(began); took > time.Second || <-waiter.result != nil {
+			t.Errorf("closing took %v", took)
+		}
+	})
+}
+
+func TestWorkThatNeedsTimeToStopHasAsLongForAFailover(t *testing.T) {
+	withLocking(t, func(l *locking) {
+		l.options.StopTime = shortestTTL / 8
+		held := l.acquire(l.ctx, l.contender(""), shortestTTL)
+		for range 300 {
+			deadline, _ := held.Deadline()
+			if left := time.Until(deadline) - l.options.StopTime; left < shortestTTL*3/5 {
+				t.Fatalf("a failover that begins now must end within %v", left)
+			}
+			time.Sleep(10 * time.Millisecond)
+		}
+		l.must(held.Release())
+	})
+}
+
+func TestHandedLockGetsItsWholeTTL(t *testing.T) {
 	withLocking(t, func(l *locking) {
 		held := l.take()
-		waiters := l.lineUp(2, lockTTL)
+		waiter := l.lineUp(1, time.Hour)[0]
+		l.must(held.Release())
+		held = l.awaitLock(waiter, promptly)
+		time.Sleep(promptly)
+		l.kill(l.machines...)
+		time.Sleep(time.Minute)
+		l.start(l.machines...)
+		l.awaitWhole()
+		l.must(held.Release())
+	})
+}
+
+func TestLockInAnotherDatabaseIsHandedOverAndAwaitedQuietly(t *testing.T) {
+	withLocking(t, func(l *locking) {
+		l.set("k", "another")
+		l.database = 3
+		held := l.take()
+		waiters := l.lineUp(5, lockTTL)
+		time.Sleep(3 * time.Second)
+		l.must(held.Release())
+		for _, c := range waiters {
+			l.serve(promptly/4, c)
+			if n := c.scripts.Load(); n > 4 { // a gap in the line takes two more
+				t.Errorf("a waiter has sent %d scripts", n)
+			}
+		}
+	})
+}
+
+func TestLockThatWasHandedOverEndsBeforeTheClusterEndsIt(t *testing.T) {
+	for _, ttl := range []time.Duration{lockTTL, time.Hour} {
+		t.Run(ttl.String(), func(t *testing.T) { testHandedLockEnds(t, ttl) })
+	}
+}
+
+func testHandedLockEnds(t *testing.T, ttl time.Duration) {
+	withLocking(t, func(l *locking) {
+		held := l.take()
+		waiters := l.lineUp(2, ttl)
 		time.Sleep(500 * time.Millisecond)
 		waiters[0].deafUntil.Store(time.Now().Add(time.Second).UnixNano())
 		l.must(held.Release())

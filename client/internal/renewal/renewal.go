@@ -53,12 +53,21 @@ func End(sent time.Time, ttl time.Duration) time.Time { return sent.Add(ttl - tt
 // After each sixth of ttl without an answer, Keep sends a spare, so calls of renew overlap. The
 // disks may only be slow, so it gives a try up only when a later one has succeeded.
 func Keep(ctx context.Context, until time.Time, ttl time.Duration, renew func(context.Context) error, passes func(error) bool) (time.Time, error) {
+	return KeepEarly(ctx, until, ttl, 0, renew, passes)
+}
+
+// KeepEarly is Keep with renewals that begin earlier, by at most a sixth of ttl.
+func KeepEarly(
+	ctx context.Context, until time.Time, ttl, early time.Duration, renew func(context.Context) error, passes func(error) bool,
+) (time.Time, error) {
+	early = min(max(early, 0), ttl/6)
 	t := tries{renew: renew, results: make(chan *try)}
 	defer t.running.Wait()
 	all, cancel := context.WithCancel(ctx)
 	defer cancel()
-	spareDelay := max(ttl/6, leastSpareDelay)
-	for next := until.Add(-2 * ttl / 3); ; {
+	// A lock with a long ttl may begin with a few seconds.
+	spareDelay := max(min(ttl/6, time.Until(until)/3), leastSpareDelay)
+	for next := until.Add(-2*ttl/3 - early); ; {
 		select {
 		case <-ctx.Done():
 			return until, nil
@@ -74,8 +83,9 @@ func Keep(ctx context.Context, until time.Time, ttl time.Duration, renew func(co
 			case !time.Now().Before(until):
 				return until, errLate
 			case r.err == nil:
+				spareDelay = max(ttl/6, leastSpareDelay)
 				if until = End(r.sent, ttl); len(t.open) == 0 {
-					next = r.sent.Add(ttl / 3)
+					next = r.sent.Add(ttl/3 - early)
 				}
 			case !passes(r.err):
 				return until, r.err

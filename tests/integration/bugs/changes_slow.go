@@ -43,7 +43,7 @@ var slowChanges = []change{
 	}},
 	// The line of a lock waits for a follower.
 	{"lock-waits-at-any-node", "internal/server TestUnwellFollowerDelaysNoLock", `the slowest took`, edits{
-		{"client/internal/handover/handover.go", `ctx.Value(key{}) != nil`, `false`},
+		{"client/internal/handover/watch.go", `ctx.Value(key{}) != nil`, `false`},
 	}},
 	// Watchers hear nothing at a leader whose disk hangs, while another one takes writes.
 	{"hung-leader-keeps-watchers", "cluster TestWatcherLeavesALeaderWhoseDiskHangs", `still waits`, edits{
