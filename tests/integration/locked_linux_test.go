@@ -38,11 +38,14 @@ type lockedScript struct {
 	holder, guard int
 }
 
-func startLockedScript(t *testing.T, n *harness.Node, terminal bool, script string) *lockedScript {
+// startLockedScript runs the words in before with "raftcask lock" as their arguments.
+func startLockedScript(t *testing.T, n *harness.Node, terminal bool, script string, before ...string) *lockedScript {
 	s := &lockedScript{T: t, node: n, dir: t.TempDir()}
 	s.must(os.WriteFile(filepath.Join(s.dir, "work"), []byte(lockedWork), 0o600))
 	script = `echo $PPID > guard; cut -d " " -f 4 /proc/$PPID/stat > holder; ` + script
-	args := []string{n.Command().Path, "lock", t.Name(), "--addr", n.Resp, "--ttl", "4s", "--", "sh", "-c", script}
+	// The tests may run as a background job, which ignores SIGINT.
+	args := []string{"env", "--default-signal", n.Command().Path, "lock", t.Name(), "--addr", n.Resp, "--ttl", "4s", "--", "sh", "-c", script}
+	args = append(before, args...)
 	cmd := exec.Command(args[0], args[1:]...)
 	if terminal {
 		cmd = exec.Command("bash", append([]string{"-mc", `trap : INT; "$@"; echo $? > code; read; fg; echo $? > resumed`, "bash"}, args...)...)
@@ -281,4 +284,42 @@ func TestLockedCommandKeepsItsSurroundingsAndCanLeaveNoKeys(t *testing.T) {
 		t.Error(o)
 	}
 	wantReply(t, n.Ask("DBSIZE"), int64(0))
+}
+
+func TestLockedScriptAsksForAPasswordWhileItsInputIsAPipe(t *testing.T) {
+	t.Parallel()
+	s := startLockedScript(t, harness.StartCluster(t, 1).Nodes[0], true,
+		"read piped; read typed < /dev/tty; echo $((piped + typed)) > sum; "+lockedFamily, "sh", "-c", `echo 40 | "$@"`, "sh")
+	fmt.Fprint(s.keyboard, "2\n")
+	if sum := s.number("sum"); sum != 42 {
+		t.Errorf("the sum is %d", sum)
+	}
+	var pids []string
+	for _, member := range lockedMembers {
+		pids = append(pids, fmt.Sprint(s.number(member)))
+	}
+	s.must(syscall.Kill(s.holder, syscall.SIGKILL))
+	if running := s.nextHolderSees(pids...); running != "" {
+		t.Errorf("the next holder runs beside:\n%s", running)
+	}
+}
+
+func TestLockRunsWhatFlockRuns(t *testing.T) {
+	t.Parallel()
+	n := harness.StartCluster(t, 1).Nodes[0]
+	for _, script := range []string{
+		`echo 'echo $# $1; exit 3' > plain; chmod +x plain; LOCK ./plain "a b"; echo $?`,
+		`echo 'echo found' > plain; chmod +x plain; PATH=$PATH:. LOCK plain`,
+		`env -u PATH LOCK echo found`,
+		`env --default-signal --ignore-signal=HUP,INT,TSTP,TTIN,TTOU LOCK grep SigIgn /proc/self/status`,
+		`env --default-signal LOCK grep SigIgn /proc/self/status`,
+	} {
+		run := func(lock string) string {
+			return harness.RunShell(t, harness.TempDir(t), strings.ReplaceAll(script, "LOCK", lock)).Stdout
+		}
+		want, got := run("/usr/bin/flock file"), run(n.Command().Path+" lock job --addr "+n.Resp+" --")
+		if got != want || want == "" {
+			t.Errorf("%s prints %q, and with flock %q", script, got, want)
+		}
+	}
 }

@@ -3,6 +3,7 @@
 package locked
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"strconv"
+	"strings"
 	"syscall"
 
 	"github.com/raftcask/raftcask/cmd/internal/cli"
@@ -21,7 +23,7 @@ import (
 // there, both as JSON. The caller must close permits afterwards.
 func runGuarded(work *exec.Cmd, permits <-chan permit) (outcome, error) {
 	adopts := native.AdoptOrphans()
-	guard, socket, err := startGuard(work)
+	guard, socket, err := startGuard(work, adopts)
 	if err != nil {
 		return outcome{}, fmt.Errorf("start the command's guard: %w", err)
 	}
@@ -44,7 +46,7 @@ func runGuarded(work *exec.Cmd, permits <-chan permit) (outcome, error) {
 	return outcome{}, fmt.Errorf("the command's guard has ended (%v), so the command was killed", guard.ProcessState)
 }
 
-func startGuard(work *exec.Cmd) (*exec.Cmd, *os.File, error) {
+func startGuard(work *exec.Cmd, adopts bool) (*exec.Cmd, *os.File, error) {
 	self, err := executable()
 	if err != nil {
 		return nil, nil, err
@@ -58,19 +60,33 @@ func startGuard(work *exec.Cmd) (*exec.Cmd, *os.File, error) {
 	defer func() { _ = syscall.Close(ends[1]) }() // only the guard uses it
 	syscall.CloseOnExec(ends[0])
 	socket := os.NewFile(uintptr(ends[0]), "guard")
-	in, _ := work.Stdin.(io.Writer)
 	guard := &exec.Cmd{
 		Path: self,
 		// Under another name, the guard survives "killall -9 raftcask".
 		Args: append([]string{"guard", guardCommand, strconv.Itoa(ends[1])}, work.Args...),
 		Env:  work.Env, Stdin: work.Stdin, Stdout: work.Stdout, Stderr: work.Stderr,
-		// Work that reads from the terminal must inherit this process's group.
-		SysProcAttr: &syscall.SysProcAttr{Setpgid: !cli.IsTerminal(in)},
+		// Work that may read the terminal must inherit this process's group.
+		SysProcAttr: &syscall.SysProcAttr{Setpgid: !native.MayReadTerminal(work, adopts)},
 	}
 	if err := guard.Start(); err != nil {
 		return nil, nil, errors.Join(err, socket.Close())
 	}
 	return guard, socket, nil
+}
+
+// findProgram searches as execvp(3) does: also in a relative directory of PATH, and without PATH.
+func findProgram(name string) (path string, err error) {
+	if _, isSet := os.LookupEnv("PATH"); !isSet && !strings.Contains(name, "/") {
+		for _, dir := range []string{"/bin/", "/usr/bin/"} {
+			if path, err = exec.LookPath(dir + name); err == nil {
+				return path, nil
+			}
+		}
+	}
+	if path, err = exec.LookPath(name); errors.Is(err, exec.ErrDot) {
+		return path, nil
+	}
+	return path, err
 }
 
 // executable prefers the path that stays valid if raftcask is upgraded while it waits for the lock.
@@ -83,7 +99,7 @@ func executable() (string, error) {
 }
 
 // serveAsGuard is the other side of runGuarded.
-func serveAsGuard(descriptor string, work *exec.Cmd) error {
+func serveAsGuard(ctx context.Context, descriptor string, work *exec.Cmd) error {
 	fd, err := strconv.Atoi(descriptor)
 	if err == nil {
 		_, err = syscall.GetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_TYPE)
@@ -94,11 +110,17 @@ func serveAsGuard(descriptor string, work *exec.Cmd) error {
 	syscall.CloseOnExec(fd)
 	socket := os.NewFile(uintptr(fd), "holder")
 	// The signals are caught and dropped. If the guard ignored them, the work would inherit that.
-	signal.Notify(make(chan os.Signal, 1), append(hangupSignals(), syscall.SIGINT, syscall.SIGTERM, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)...)
+	signal.Notify(make(chan os.Signal, 1), ignoreAgain(ctx).leaveOut(
+		syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGINT, syscall.SIGTERM, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)...)
 	permits := make(chan permit)
 	go readPermits(socket, permits) // it ends with this process
 	result := supervise(func() (*native.Family, error) {
 		family, err := native.StartFamily(work)
+		if errors.Is(err, syscall.ENOEXEC) { // a script without #!, as in execvp(3)
+			shell := exec.Command("/bin/sh", append([]string{"--", work.Path}, work.Args[1:]...)...)
+			shell.Stdin, shell.Stdout, shell.Stderr = work.Stdin, work.Stdout, work.Stderr
+			family, err = native.StartFamily(shell)
+		}
 		_, _ = syscall.Setsid() // leaves the holder's group; it fails if the guard has its own
 		return family, err
 	}, permits)

@@ -1,6 +1,7 @@
 package locked
 
 import (
+	"context"
 	"os/exec"
 
 	"github.com/raftcask/raftcask/cmd/internal/cli"
@@ -12,4 +13,6 @@ func runGuarded(work *exec.Cmd, permits <-chan permit) (outcome, error) {
 	return supervise(func() (*native.Family, error) { return native.StartFamily(work) }, permits), nil
 }
 
-func serveAsGuard(string, *exec.Cmd) error { return cli.Usagef(notForUsers) }
+func serveAsGuard(context.Context, string, *exec.Cmd) error { return cli.Usagef(notForUsers) }
+
+func findProgram(name string) (string, error) { return exec.LookPath(name) }

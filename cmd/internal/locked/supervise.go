@@ -39,12 +39,17 @@ type outcome struct {
 	Failure string
 }
 
+// stopTimes returns the time from SIGTERM to SIGKILL, and from SIGKILL to the end of the lock.
+func stopTimes(ttl time.Duration) (grace, timeToDie time.Duration) {
+	grace = min(ttl/10, maxGrace)
+	return grace, grace / 4
+}
+
 // issuePermits sends a permit after each change of the lock or of stop, and after each
 // permitInterval without one, until ctx ends.
 func issuePermits(ctx, stop context.Context, l *lock.Lock, ttl time.Duration, permits chan<- permit) {
 	defer close(permits)
-	grace := min(ttl/10, maxGrace)
-	timeToDie := grace / 4
+	grace, timeToDie := stopTimes(ttl)
 	stopped := stop.Done()
 	lost := l.Context().Done()
 	for {

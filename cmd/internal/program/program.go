@@ -48,7 +48,7 @@ import (
 // the program has the version that the Go toolchain has recorded.
 func Main(buildVersion string) int {
 	version = buildVersion
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := signal.NotifyContext(locked.NoteIgnoredSignals(context.Background()), os.Interrupt, syscall.SIGTERM)
 	// The first signal asks for a graceful stop. A second one ends the process immediately.
 	context.AfterFunc(ctx, stop)
 	return run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"os/signal"
 	"strconv"
 	"syscall"
 
@@ -45,4 +46,13 @@ func descendants() []process {
 		found = append(found, children[found[i].pid]...)
 	}
 	return found
+}
+
+// isIgnored asks the kernel, because package signal does not know of SIGTSTP, SIGTTIN and SIGTTOU.
+func isIgnored(sig syscall.Signal) bool {
+	status, _ := os.ReadFile("/proc/self/status") // empty without /proc
+	_, rest, _ := bytes.Cut(status, []byte("\nSigIgn:"))
+	var mask uint64
+	_, _ = fmt.Sscanf(string(rest), "%x", &mask) // otherwise it stays 0
+	return mask&(1<<(sig-1)) != 0 || signal.Ignored(sig)
 }

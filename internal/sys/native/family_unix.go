@@ -18,7 +18,7 @@ import (
 // Family is a command and the processes that it starts.
 //
 // A process group does not hold them all: timeout(1) and shells make groups of their own, and a
-// command that reads from the terminal must stay in its caller's group. So on Linux, this process
+// command that may read the terminal must stay in its caller's group. So on Linux, this process
 // adopts the command's orphans, and the family is all its descendants. Elsewhere, and without
 // /proc, the family is the command's group, or the command alone if it reads from the terminal.
 //
@@ -38,15 +38,25 @@ type Family struct {
 // process is a descendant of this process.
 type process struct{ pid, group, session int }
 
+// MayReadTerminal reports whether a command must stay in its caller's group. Programs ask for
+// passwords on /dev/tty, whatever their input is. But without adoption, only a group of its own
+// holds the family together, so then only the input counts.
+func MayReadTerminal(cmd *exec.Cmd, adopts bool) bool {
+	if in, isFile := cmd.Stdin.(*os.File); !adopts {
+		return isFile && IsTerminal(in)
+	}
+	terminal, err := os.OpenFile("/dev/tty", os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	return err == nil && terminal.Close() == nil
+}
+
 // StartFamily starts a command whose input and output are files. The caller must call Release.
 func StartFamily(cmd *exec.Cmd) (*Family, error) {
 	session, err := unix.Getsid(0)
 	if err != nil {
 		return nil, err
 	}
-	in, isFile := cmd.Stdin.(*os.File)
-	f := &Family{Changed: make(chan os.Signal, 1), session: session, ownGroup: !isFile || !IsTerminal(in)}
-	f.adopts = AdoptOrphans()
+	f := &Family{Changed: make(chan os.Signal, 1), session: session, adopts: AdoptOrphans()}
+	f.ownGroup = !MayReadTerminal(cmd, f.adopts)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: f.ownGroup}
 	runtime.LockOSThread()
 	dieWithThread(cmd.SysProcAttr)
@@ -147,4 +157,15 @@ func Monotonic() time.Duration {
 	var now unix.Timespec
 	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &now) // it fails only for an unknown clock
 	return time.Duration(now.Nano())
+}
+
+// IgnoredSignals returns the signals that this process has inherited as ignored. It must be called
+// before signal.Notify. Of all other signals, Go's runtime has replaced that setting at its start.
+func IgnoredSignals() (ignored []os.Signal) {
+	for _, sig := range []syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU} {
+		if isIgnored(sig) {
+			ignored = append(ignored, sig)
+		}
+	}
+	return ignored
 }

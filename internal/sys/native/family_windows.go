@@ -1,6 +1,7 @@
 package native
 
 import (
+	"os"
 	"os/exec"
 	"syscall"
 	"time"
@@ -61,3 +62,6 @@ func (f *Family) Release() { f.child.Release() }
 
 // Monotonic reads a clock that nobody can set, and that all processes of this machine share.
 func Monotonic() time.Duration { return windows.DurationSinceBoot() }
+
+// IgnoredSignals returns nil, because Windows has no such signals.
+func IgnoredSignals() []os.Signal { return nil }
