@@ -60,11 +60,12 @@ var (
 
 // The checkers of package client/lock.
 var (
-	oneSDKHolder     = newChecker("one SDK holder", "let one process at a time do something.")
-	tokensRise       = newChecker("tokens rise", "Each holder has a higher token than all earlier ones.")
-	lineKeepsOrder   = newChecker("line keeps its order", "Waiters get the lock in the order of their arrival")
-	lineMoves        = newChecker("line moves", "A release hands the lock to the first waiter")
-	lockLeavesNoKeys = newChecker("lock leaves no keys", "The last release then deletes all keys of the lock")
+	oneSDKHolder        = newChecker("one SDK holder", "let one process at a time do something.")
+	tokensRise          = newChecker("tokens rise", "Each holder has a higher token than all earlier ones.")
+	lineKeepsOrder      = newChecker("line keeps its order", "Waiters get the lock in the order of their arrival")
+	lineMoves           = newChecker("line moves", "A release hands the lock to the first waiter")
+	lineIgnoresFollower = newChecker("lock beside an unwell follower", "A slow, frozen or cut-off follower delays no handover.")
+	lockLeavesNoKeys    = newChecker("lock leaves no keys", "The last release then deletes all keys of the lock")
 )
 
 // The checkers of progress.
@@ -105,6 +106,7 @@ var (
 // The checkers of restored volumes.
 var (
 	keepsNewest  = newChecker("declared restore", "A declared restore keeps the newest data, in any order and at any speed.")
+	numbersRise  = newChecker("numbers rise", "No revision, fencing token or cursor is issued twice after it.")
 	longestWins  = newChecker("longest log wins", "After a restart, nodes wait for a reachable voter with a longer log before they elect another.")
 	outlastsFork = newChecker("another history", "A node that returns with another history does not stop a majority that serves.")
 )

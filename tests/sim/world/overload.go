@@ -56,7 +56,7 @@ func (w *world) overload() bool {
 		}
 		return w.await(comesBack, "all nodes are ready with other settings", w.allReady)
 	}
-	return restart(true) && (!plan.slowFollower || w.slowFollower()) && (!plan.bulk || w.writeInBulk()) && restart(false)
+	return restart(true) && (!plan.slowFollower || (w.slowFollower() && w.lockBesideUnwellFollower())) && (!plan.bulk || w.writeInBulk()) && restart(false)
 }
 
 // skipSuspicions spares the checks of the disks for a while. Under load, each would read a long

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/raftcask/raftcask/cluster"
@@ -70,6 +71,7 @@ type rollback struct {
 	snapshots []*simdisk.Mem
 	newest    *machine
 	voters    nodes
+	revision  int64 // of the lock
 }
 
 const lockKey = "rollback/lock"
@@ -124,6 +126,9 @@ func (r *rollback) takeSnapshots() error {
 	if err := r.awaitReply(r.anyMachine(), "OK", "SET", lockKey, "ada"); err != nil {
 		return err
 	}
+	if err := poll(healTime, func() (err error) { r.revision, err = r.revisionOf(lockKey); return err }); err != nil {
+		return err
+	}
 	time.Sleep(upTo(5 * time.Second))
 	r.newest = r.leader()
 	if r.newest == nil || r.votersOf(r.newest) != r.voters {
@@ -135,15 +140,30 @@ func (r *rollback) takeSnapshots() error {
 	return nil
 }
 
+func (r *rollback) revisionOf(key string) (int64, error) {
+	reply, err := r.ask(r.anyMachine(), "GETREV", key)
+	if pair, _ := reply.([]any); len(pair) == 2 {
+		if revision, _ := pair[1].(int64); revision > 0 {
+			return revision, nil
+		}
+	}
+	return 0, errors.Join(fmt.Errorf("GETREV says %v", reply), err)
+}
+
 func (r *rollback) otherVoters() []*machine {
 	return slices.DeleteFunc(slices.Clone(r.machines), func(m *machine) bool { return m == r.newest || r.voters&m.only() == 0 })
 }
 
 // restoreDeclared starts the nodes in any order and at any speed, and cuts the power of some again.
+// In half of the runs, all disks go back, and the lock is lost.
 func (r *rollback) restoreDeclared() error {
 	const longest = 10 * time.Second
+	goesBack := oneIn(2)
+	r.forked.Store(goesBack)
 	for _, m := range r.machines {
 		switch keeps := r.voters&m.only() != 0 && rand.IntN(4) == 0; {
+		case goesBack:
+			m.insert(m.markRestored(r.snapshots[m.index]))
 		case keeps:
 			m.insert(r.old[m.index])
 		case m == r.newest:
@@ -157,12 +177,36 @@ func (r *rollback) restoreDeclared() error {
 		}
 	}
 	time.Sleep(2 * longest)
+	if goesBack {
+		r.verdict(numbersRise, declaredRollback, r.checkNumbers())
+	}
 	for _, m := range r.machines {
 		if err := r.awaitReply(m, "ada", "GET", lockKey); err != nil {
 			return err
 		}
 	}
 	return poll(healTime, r.allReady)
+}
+
+// checkNumbers writes the lost lock again, and compares its revisions. Tokens follow them.
+func (r *rollback) checkNumbers() error {
+	if err := r.awaitReply(r.anyMachine(), "OK", "SET", lockKey, "ada"); err != nil {
+		return err
+	}
+	var revision int64
+	if err := poll(healTime, func() (err error) { revision, err = r.revisionOf(lockKey); return err }); err != nil {
+		return err
+	}
+	if revision < r.revision+1000 { // so that a log which has merely grown does not pass
+		return fmt.Errorf("revision %d follows the lost revision %d", revision, r.revision)
+	}
+	return poll(healTime, func() error {
+		reply, err := r.ask(r.anyMachine(), "CHANGES", "AFTER", strconv.FormatInt(r.revision, 10))
+		if err == nil || !strings.Contains(err.Error(), "TOOOLD") {
+			return errors.Join(fmt.Errorf("a lost cursor gets %.100v", reply), err)
+		}
+		return nil
+	})
 }
 
 // restoreUnnoticed lets the others go on without the lock. Then the node with the lock returns.
