@@ -3,13 +3,10 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
-	"strconv"
 	"sync"
 	"time"
 
-	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
@@ -44,7 +41,7 @@ const (
 	bulkBytes  = 128 << 10
 )
 
-// grid returns all cells. Fast disks come first, because slowDisks cannot be undone.
+// grid returns all cells. Fast disks come first, because SlowDisks cannot be undone.
 func grid() (cells []cell) {
 	const ms = time.Millisecond
 	for _, d := range []disk{{"fast", 0, 0}, {"syncs of 10 ms", 10 * ms, 10 * ms}, {"one follower with 100 ms", 100 * ms, 0}} {
@@ -70,9 +67,9 @@ var systemNames = [...]string{"raftcask", "etcd", "before"}
 type results [len(systemNames)]result
 
 // measure takes several rounds, because the p99 of a single one varies by more than half.
-func (c cell) measure(ctx context.Context, o options, disks *slowDisks) (all results, err error) {
+func (c cell) measure(ctx context.Context, o options, disks *testbed.SlowDisks) (all results, err error) {
 	if c.disk.follower > 0 {
-		if err := disks.enable(); err != nil {
+		if err := disks.Enable(); err != nil {
 			return all, err
 		}
 	}
@@ -95,7 +92,7 @@ func (c cell) measure(ctx context.Context, o options, disks *slowDisks) (all res
 // measureRound gives each system the machine for itself, if it needs the processors. If all three
 // started together, the first to be measured would lose about a twentieth of its rate. Each round
 // begins with another system.
-func (c cell) measureRound(ctx context.Context, o options, disks *slowDisks, round int) (all results, err error) {
+func (c cell) measureRound(ctx context.Context, o options, disks *testbed.SlowDisks, round int) (all results, err error) {
 	var errs [len(systemNames)]error
 	var running sync.WaitGroup
 	for turn := range systemNames {
@@ -111,7 +108,7 @@ func (c cell) measureRound(ctx context.Context, o options, disks *slowDisks, rou
 }
 
 // measureSystem measures a new cluster of the system that has the given index in systemNames.
-func (c cell) measureSystem(ctx context.Context, o options, disks *slowDisks, system int, length time.Duration) (r result, err error) {
+func (c cell) measureSystem(ctx context.Context, o options, disks *testbed.SlowDisks, system int, length time.Duration) (r result, err error) {
 	dir, err := os.MkdirTemp(o.Dir, "tmp-")
 	if err != nil {
 		return r, err
@@ -137,29 +134,4 @@ func (c cell) measureSystem(ctx context.Context, o options, disks *slowDisks, sy
 // longer. Each has links of its own. One round of these writers takes more than three seconds.
 func (c cell) needsLittleProcessor() bool {
 	return c.link.BytesPerSecond > 0 && c.load.bytes == bulkBytes
-}
-
-// slowDisks delays the syncs of some processes.
-type slowDisks struct {
-	enabled bool
-	delays  sync.Map // of time.Duration, by the id of the process as text
-}
-
-// enable concerns the processes that start from now on.
-func (d *slowDisks) enable() error {
-	d.delays.Clear()
-	if d.enabled {
-		return nil
-	}
-	d.enabled = true
-	return testbed.SlowSyncs(func(thread int) time.Duration {
-		pid, _ := machine.Field(fmt.Sprintf("/proc/%d/status", thread), "Tgid") // "" if it was killed
-		found, _ := d.delays.Load(pid)
-		delay, _ := found.(time.Duration)
-		return delay
-	})
-}
-
-func (d *slowDisks) set(n *testbed.Node, delay time.Duration) {
-	d.delays.Store(strconv.Itoa(n.PID()), delay)
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 
 	"github.com/raftcask/raftcask/bench/internal/program"
+	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
 // options are the values of the command-line flags.
@@ -91,7 +92,7 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 	}
 	page := heading(ctx, o)
 	fmt.Fprint(stdout, page)
-	var disks slowDisks
+	var disks testbed.SlowDisks
 	var failures []error
 	firstErrors := ""
 	for _, c := range o.cells {

@@ -53,7 +53,7 @@ type result struct {
 }
 
 // prepare waits until each node takes writes, and then makes the disks slow.
-func (t *trial) prepare(ctx context.Context, disks *slowDisks) error {
+func (t *trial) prepare(ctx context.Context, disks *testbed.SlowDisks) error {
 	starting, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	err := t.cluster.Nodes[0].Await(starting, startTimeout, func() error {
@@ -68,9 +68,9 @@ func (t *trial) prepare(ctx context.Context, disks *slowDisks) error {
 		return err
 	}
 	t.nodes = append([]*testbed.Node{t.cluster.Leader}, t.cluster.Followers()...)
-	disks.set(t.nodes[0], t.cell.disk.others)
-	disks.set(t.nodes[1], t.cell.disk.others)
-	disks.set(t.nodes[2], t.cell.disk.follower)
+	disks.Set(t.nodes[0], t.cell.disk.others)
+	disks.Set(t.nodes[1], t.cell.disk.others)
+	disks.Set(t.nodes[2], t.cell.disk.follower)
 	wait.For(ctx, warmUpTime)
 	return nil
 }

@@ -62,7 +62,7 @@ func measureContention(ctx context.Context, o *options, _ io.Writer) (_ string, 
 	theirs := map[int]*turns{few: {}, many: {}}
 	for range o.rounds {
 		for _, contenders := range []int{few, many} {
-			err := errors.Join(ours[contenders].addRound(ctx, raftcask, contenders), theirs[contenders].addRound(ctx, etcd, contenders))
+			err := errors.Join(ours[contenders].addRound(ctx, raftcask, contenders, 0), theirs[contenders].addRound(ctx, etcd, contenders, 0))
 			if err != nil {
 				return "", err
 			}
@@ -82,13 +82,13 @@ func contentionRows(ours, theirs map[int]*turns) (text string) {
 	growth := median(ours[many].micros) / median(ours[few].micros)
 	text += fmt.Sprintf("\n| `client/lock`, %d contenders | measured | target | |\n|---|--:|--:|---|\n", few)
 	text += fmt.Sprintf("| most turns that one waits for | %.0f | at most 55 | %s |\n", wait, program.Verdict(wait <= 55))
-	text += fmt.Sprintf("| turns a second, × etcd | %.2f | at least 1 | %s |\n", rate, program.Verdict(rate >= 1))
+	text += fmt.Sprintf("| turns a second, × etcd | %.2f | at least 1.5 | %s |\n", rate, program.Verdict(rate >= 1.5))
 	text += fmt.Sprintf("| processor time for a turn, × etcd | %.2f | at most 1 | %s |\n", cost, program.Verdict(cost <= 1))
 	text += fmt.Sprintf("| processor time with %d contenders, × that with %d | %.2f | at most 2 | %s |\n", many, few, growth, program.Verdict(growth <= 2))
 	return text
 }
 
-func (t *turns) addRound(ctx context.Context, c *testbed.Cluster, contenders int) error {
+func (t *turns) addRound(ctx context.Context, c *testbed.Cluster, contenders, database int) error {
 	if err := c.AwaitReady(ctx); err != nil {
 		return err
 	}
@@ -98,7 +98,7 @@ func (t *turns) addRound(ctx context.Context, c *testbed.Cluster, contenders int
 	all, ctx := errgroup.WithContext(ctx)
 	for range contenders {
 		all.Go(func() error {
-			acquire, db, err := openContender(c.Leader)
+			acquire, db, err := openContender(c.Leader, database)
 			if err != nil {
 				return err
 			}
@@ -115,15 +115,19 @@ func (t *turns) addRound(ctx context.Context, c *testbed.Cluster, contenders int
 	return nil
 }
 
-func openContender(n *testbed.Node) (acquirer, io.Closer, error) {
+func openContender(n *testbed.Node, database int) (acquirer, io.Closer, error) {
 	const name = keyPrefix + "contended"
-	e := n.Endpoint()
 	if n.RespAddr == "" {
-		db, err := e.DialEtcd()
+		db, err := n.Endpoint().DialEtcd()
 		return etcdMutex(db, name, contendedTTL), db, err
 	}
-	db, err := client.New(client.Options{Addrs: []string{e.Addr}, TLS: e.TLS, Username: e.User, Password: e.Password})
+	db, err := sdkAt(n, database)
 	return sdkLock(db, name, contendedTTL), db, err
+}
+
+func sdkAt(n *testbed.Node, database int) (*client.Client, error) {
+	e := n.Endpoint()
+	return client.New(client.Options{Addrs: []string{e.Addr}, TLS: e.TLS, Username: e.User, Password: e.Password, Database: database})
 }
 
 // round counts turns while the line is full, so that connecting and leaving are not measured.

@@ -1,12 +1,14 @@
 // Command locks compares the locks of five libraries, on raftcask and on their own stores.
 //
 //	make bench-locks                   # from the root of the repository
-//	make bench-locks ONLY=contention   # one part; the result keeps the other
+//	make bench-locks ONLY=contention   # one part; the result keeps the others
 //
 // The parts are:
 //
 //	failures     two holders, lost locks, and time without a holder (drill.go); it needs root
 //	contention   fairness and cost of one lock, beside etcd's mutex (contention.go)
+//	conditions   that lock beside a slow follower and in another database, and what its waiters
+//	             cost other clients (conditions.go)
 //
 // The result is written to bench/results/locks.md. A drill that breaks is named there, and keeps
 // its logs. The logs also stay, and the benchmark fails, if a lock on raftcask has two holders.
@@ -39,6 +41,7 @@ var parts = []struct {
 }{
 	{"Failures", measureFailures},
 	{"Contention", measureContention},
+	{"Conditions", measureConditions}, // last, because its filter for slow syncs cannot be removed
 }
 
 func main() {
@@ -53,10 +56,10 @@ func parse(args []string, stderr io.Writer) (*options, error) {
 	o := new(options)
 	f := o.Flags("locks", "5 GiB", stderr)
 	f.StringVar(&o.etcd, "etcd", "etcd", "the program of etcd")
-	f.StringVar(&o.only, "only", "", "the `part` to measure: failures or contention (default: both)")
+	f.StringVar(&o.only, "only", "", "the `part` to measure: failures, contention or conditions (default: all)")
 	f.IntVar(&o.failures, "failures", 2, "how often each store meets each fault")
 	f.IntVar(&o.parallel, "parallel", 3, "how many drills run side by side")
-	f.IntVar(&o.rounds, "rounds", 5, "rounds of the part contention")
+	f.IntVar(&o.rounds, "rounds", 5, "rounds of the parts contention and conditions")
 	f.IntVar(&o.port, "port", 20379, "the first of the ports that the clusters take")
 	err := f.Parse(args)
 	if err != nil {
@@ -64,8 +67,8 @@ func parse(args []string, stderr io.Writer) (*options, error) {
 	}
 	if f.NArg() > 0 || min(o.failures, o.rounds, o.parallel) < 1 {
 		err = errors.New("no arguments are taken, and all counts must be positive")
-	} else if !o.wants("failures") && !o.wants("contention") {
-		err = errors.New("-only must be failures or contention")
+	} else if !o.wants("failures") && !o.wants("contention") && !o.wants("conditions") {
+		err = errors.New("-only must be failures, contention or conditions")
 	}
 	if err != nil {
 		fmt.Fprintln(stderr, "locks:", err)

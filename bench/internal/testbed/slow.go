@@ -4,10 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"strconv"
+	"sync"
 	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/raftcask/raftcask/bench/internal/machine"
 )
 
 // Delay returns how much longer a sync of a thread takes.
@@ -78,4 +82,30 @@ func delaySyncs(listener uintptr, delay Delay) {
 			_, _, _ = unix.Syscall(unix.SYS_IOCTL, listener, unix.SECCOMP_IOCTL_NOTIF_SEND, uintptr(unsafe.Pointer(&answer)))
 		}()
 	}
+}
+
+// SlowDisks delays the syncs of some processes.
+type SlowDisks struct {
+	enabled bool
+	delays  sync.Map // of time.Duration, by the id of the process as text
+}
+
+// Enable concerns the processes that start from now on.
+func (d *SlowDisks) Enable() error {
+	d.delays.Clear()
+	if d.enabled {
+		return nil
+	}
+	d.enabled = true
+	return SlowSyncs(func(thread int) time.Duration {
+		pid, _ := machine.Field(fmt.Sprintf("/proc/%d/status", thread), "Tgid") // "" if it was killed
+		found, _ := d.delays.Load(pid)
+		delay, _ := found.(time.Duration)
+		return delay
+	})
+}
+
+// Set makes each sync of a node take so much longer.
+func (d *SlowDisks) Set(n *Node, delay time.Duration) {
+	d.delays.Store(strconv.Itoa(n.PID()), delay)
 }
