@@ -73,6 +73,7 @@ type conn struct {
 	flying    []*call     // These calls are written, and not completely answered.
 	over      error       // It says why the connection has ended, and is nil until then.
 	watched   bool        // The timer is running.
+	dozes     bool        // The timer is set only for the end of a watch's poll.
 	timer     *time.Timer // It calls watch.
 	due       time.Time   // The timer should fire then.
 	suspected time.Time   // The method watch last reported the silence then.
@@ -235,7 +236,8 @@ func (c *conn) take(buf *[]byte) (bool, error) {
 	}
 	c.queued = slices.Delete(c.queued, 0, taken)
 	*buf = b
-	if !c.watched && len(c.flying) > 0 {
+	if (!c.watched || c.dozes) && len(c.flying) > 0 {
+		c.dozes = false
 		c.watched = true
 		c.watchAfter(c.suspicionTime())
 	}

@@ -96,6 +96,11 @@ func (c *conn) watch() {
 	case looks && silence < c.suspicionTime()+succession:
 		next = min(next, discoverSoon)
 	}
+	// Hundreds of watches must not each wake the process several times a second.
+	c.dozes = len(c.flying) == 1 && front.reads && front.silenceLimit == 0
+	if c.dozes {
+		next = limit - silence
+	}
 	c.watchAfter(next)
 	c.mu.Unlock()
 	// The oldest write may be a long command, or wait for one. It must not hold up the others. So

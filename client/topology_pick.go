@@ -56,7 +56,7 @@ func (t *topology) pickLocked(o *operation, w way, begin time.Time) (*conn, erro
 	now := time.Now()
 	age := now.Sub(t.discovered)
 	seeksLeader := t.leader == "" && age >= t.soonLocked(now)
-	if age > discoverEvery || seeksLeader {
+	if seeksLeader || (age > discoverEvery && !t.onlyWaitsLocked(o)) {
 		t.discoverLocked(now)
 	}
 	if w.spare {

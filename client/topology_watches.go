@@ -9,6 +9,8 @@ package client
 import (
 	"slices"
 	"time"
+
+	"github.com/raftcask/raftcask/client/internal/handover"
 )
 
 const (
@@ -135,4 +137,10 @@ func (t *topology) hasBetterNode(n *node, atLeader, hadEvents bool) bool {
 		n.standing.beginShun(now)
 	}
 	return anyIsWell
+}
+
+// onlyWaitsLocked reports whether an operation is that of a lock's waiter whose leader answers. It
+// need not ask all nodes who leads, because its watch asks the leader (checkLagLocked).
+func (t *topology) onlyWaitsLocked(o *operation) bool {
+	return handover.IsAwaited(o.ctx) && t.leaderForLocksLocked() != nil
 }

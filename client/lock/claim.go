@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/client/internal/handover"
 	"github.com/raftcask/raftcask/client/internal/renewal"
 )
 
@@ -120,6 +121,9 @@ func (c *claim) send(ctx context.Context, m manner) (answer, error) {
 	fate := "keep"
 	if c.LeaveNoKeys {
 		fate = "drop"
+	}
+	if c.ticket > 0 {
+		ctx = handover.Await(ctx)
 	}
 	c.attempts++
 	sent := time.Now()

@@ -5,9 +5,8 @@ import "context"
 
 type key struct{}
 
-// Await returns the context for the watch by which a waiter hears that it has been handed a lock.
-// The whole line waits for that one report, so the Client keeps such a watch at the leader: any
-// other node may lag.
+// Await returns the context for the requests of a waiter in a line. The whole line waits until one
+// watch reports a handover, so the Client keeps such a watch at the leader: any other node may lag.
 func Await(ctx context.Context) context.Context { return context.WithValue(ctx, key{}, true) }
 
 // IsAwaited reports whether ctx comes from Await.
