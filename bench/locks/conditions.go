@@ -27,8 +27,8 @@ const (
 
 const conditionsText = `
 The cluster and the %d contenders are those of the part above. The slow follower's syncs take %v longer. The other clients are %d writers
-with a client each, for %v, while %d waiters stand in line for a lock that stays taken. The conditions alternate. Each ratio is the median
-of %d rounds, with the lowest and the highest.
+with a client each, for %v, while %d waiters stand in line for a lock that stays taken. All clients run in one process, on the
+nodes' machine. The conditions alternate. Each ratio is the median of %d rounds, with the lowest and the highest.
 
 | condition | what is counted | a second, without | with | ratio | target | |
 |---|---|--:|--:|--:|--:|---|
@@ -46,37 +46,51 @@ func (c comparison) row(condition, counted string, target float64) string {
 		median(ratios), slices.Min(ratios), slices.Max(ratios), target, program.Verdict(median(ratios) >= target))
 }
 
-func measureConditions(ctx context.Context, o *options, _ io.Writer) (_ string, err error) {
-	var disks testbed.SlowDisks
-	if err := disks.Enable(); err != nil {
-		return "", err
-	}
-	dir, err := os.MkdirTemp(o.Dir, "tmp-locks-")
-	if err != nil {
-		return "", err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	c, err := o.startStore(ctx, testbed.Raftcask, dir, nil)
-	if err != nil {
-		return "", err
-	}
-	defer c.Close()
-	var plain, otherDatabase, slowFollower turns
+func measureConditions(ctx context.Context, o *options, _ io.Writer) (string, error) {
 	var writes comparison
-	for range o.rounds {
-		err := errors.Join(plain.addRound(ctx, c, few, 0), otherDatabase.addRound(ctx, c, few, 1), writes.addWrites(ctx, c.Leader))
+	err := o.inRounds(ctx, func(c *testbed.Cluster) error { return writes.addWrites(ctx, c.Leader) })
+	var disks testbed.SlowDisks
+	if err == nil {
+		err = disks.Enable() // from now on, each sync waits for this process
+	}
+	if err != nil {
+		return "", err
+	}
+	var plain, otherDatabase, slowFollower turns
+	err = o.inRounds(ctx, func(c *testbed.Cluster) error {
+		err := errors.Join(plain.addRound(ctx, c, few, 0), otherDatabase.addRound(ctx, c, few, 1))
 		follower := c.Followers()[0]
 		disks.Set(follower, slowSync)
-		err = errors.Join(err, slowFollower.addRound(ctx, c, few, 0))
-		disks.Set(follower, 0)
-		if err != nil {
-			return "", err
-		}
+		defer disks.Set(follower, 0)
+		return errors.Join(err, slowFollower.addRound(ctx, c, few, 0))
+	})
+	if err != nil {
+		return "", err
 	}
 	return fmt.Sprintf(conditionsText, few, slowSync, writers, writeTime, many, o.rounds) +
 		comparison{plain.rates, slowFollower.rates}.row("one slow follower", "turns", 0.8) +
 		comparison{plain.rates, otherDatabase.rates}.row("database 1", "turns", 0.8) +
 		writes.row(fmt.Sprint(many, " waiters at the leader"), "other clients' `SET`", 0.9), nil
+}
+
+// inRounds runs all rounds on one new cluster.
+func (o *options) inRounds(ctx context.Context, round func(*testbed.Cluster) error) (err error) {
+	dir, err := os.MkdirTemp(o.Dir, "tmp-locks-")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	c, err := o.startStore(ctx, testbed.Raftcask, dir, nil)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	for range o.rounds {
+		if err := round(c); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // addWrites measures the writers before the waiters come, beside them, and after they have left.
