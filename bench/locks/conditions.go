@@ -27,7 +27,7 @@ const (
 
 const conditionsText = `
 The cluster and the %d contenders are those of the part above. The slow follower's syncs take %v longer. The other clients are %d writers
-with a client each, for %v, while %d waiters stand in line for a lock that stays taken. All clients run in one process, on the
+with a client each, for %v, while %d waiters have stood in line for over 5 s, for a lock that stays taken. All clients run in one process, on the
 nodes' machine. The conditions alternate. Each ratio is the median of %d rounds, with the lowest and the highest.
 
 | condition | what is counted | a second, without | with | ratio | target | |
@@ -142,6 +142,7 @@ func withWaiters(ctx context.Context, leader *testbed.Node, measure func() error
 		inLine, err = db.Do(waiting, "ZCARD", name+":lock-line")
 	}
 	if err == nil {
+		sleep(ctx, writeTime+time.Second) // each new client first connects to all nodes
 		err = measure()
 	}
 	cancel()
