@@ -82,9 +82,9 @@ type candidateWait struct {
 	askedAt time.Time
 }
 
-// add notes a request, and returns the time since the first one. A pause between two requests counts
-// only up to a limit, so an outage does not use up the wait. The vote that follows a pre-vote adds
-// next to nothing.
+// add notes a request, and returns the time since the first one. A pause between two requests
+// counts only up to a limit, so an outage does not use up the wait. The vote that follows a
+// pre-vote adds next to nothing.
 func (c *candidateWaits) add(id string, longestPause time.Duration) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -84,8 +84,8 @@ func (s *raftInstance) skipIfDue(ctx context.Context, term uint64) error {
 	return errors.Join(errSkips, errorOf(ctx, s.raft.ApplyLog(entry, 0)))
 }
 
-// haltingFSM applies the entries before a skip entry, and then has raft restarted. If it applied the
-// skip entry, a snapshot could carry that entry to a node that would never skip.
+// haltingFSM applies the entries before a skip entry, and then has raft restarted. If it applied
+// the skip entry, a snapshot could carry that entry to a node that would never skip.
 type haltingFSM struct {
 	*fsm.FSM
 	instance *raftInstance

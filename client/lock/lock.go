@@ -60,15 +60,16 @@ type Options struct {
 	// their tokens would begin at 1 again. A key that a holder without this option has left stays.
 	LeaveNoKeys bool
 	// StopTime is how long before Lock.Deadline the work must begin to stop. Renewals begin that
-	// much earlier, by at most a sixth of the time to live, so the work outlasts the same failovers.
+	// much earlier, by at most a sixth of the time to live, so the work outlasts the same
+	// failovers.
 	StopTime time.Duration
 }
 
 // Acquire waits in line for the lock and takes it. If this process dies, the lock is free again
 // after ttl. ttl must be at least a second. With two or more, the lock survives a leader that falls
-// silent. Acquire continues through failures of the cluster until ctx ends, or the Client is closed.
-// It then takes up to half a second to leave the line. If the cluster is out of reach, its place
-// expires within ttl, and within 15 s.
+// silent. Acquire continues through failures of the cluster until ctx ends, or the Client is
+// closed. It then takes up to half a second to leave the line. If the cluster is out of reach, its
+// place expires within ttl, and within 15 s.
 func Acquire(ctx context.Context, c *client.Client, name string, ttl time.Duration) (*Lock, error) {
 	return Options{}.Acquire(ctx, c, name, ttl)
 }
@@ -100,7 +101,8 @@ func (o Options) acquire(ctx context.Context, c *client.Client, name string, ttl
 	defer done()
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(closing, cancel)()
+	stop := context.AfterFunc(closing, cancel)
+	defer stop()
 	token, until, err := own.acquire(waiting, m)
 	if closing.Err() != nil && ctx.Err() == nil { // a lock could not be renewed
 		own.token, err = token, fmt.Errorf("lock: take %q: %w", name, client.ErrClosed)
@@ -219,11 +221,12 @@ func (o Options) Lead(
 	// If ctx has ended, fn is about to return. Close then waits briefly for the release.
 	closing, done := c.LockWaiters().Enter()
 	defer done()
-	defer context.AfterFunc(closing, func() {
+	stop := context.AfterFunc(closing, func() {
 		if ctx.Err() == nil {
 			done()
 		}
-	})()
+	})
+	defer stop()
 	for {
 		l, err := o.Acquire(ctx, c, name, ttl)
 		if err != nil {

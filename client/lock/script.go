@@ -25,7 +25,8 @@ var script = client.NewScript(commonLua + tokensLua + lineLua + gapsLua + operat
 const (
 	tokenSuffix = ":token"
 	placeInfix  = ":lock-line:"
-	// longestPlace limits the life of a place, and so the delay by dead waiters. commonLua has it too.
+	// longestPlace limits the life of a place, and so the delay by dead waiters. commonLua has it
+	// too.
 	longestPlace = 14 * time.Second
 )
 

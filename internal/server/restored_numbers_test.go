@@ -50,7 +50,9 @@ func (r *rack) issueNumbers() map[string]int64 {
 	if err != nil || l.Release() != nil {
 		r.t.Fatal("the lock: ", err)
 	}
-	var put struct{ Header struct{ Revision json.Number } }
+	var put struct {
+		Header struct{ Revision json.Number }
+	}
 	m.web(http.MethodPost, "2379/v3/kv/put", `{"key":"aw=="}`, &put)
 	m.web(http.MethodPut, "8379/v1/kv/config", rand.N(time.Hour).String(), new(bool))
 	index := m.web(http.MethodGet, "8379/v1/kv/config", "", new(any)).Get("X-Consul-Index")

@@ -9,8 +9,8 @@ package skip
 // These are void: no replica applies them, so no leader serves with them.
 //
 // The snapshot also has a higher term. A skip entry may be committed only through a void entry of a
-// later term. With the skip entry's own term, a replica would then seem to be behind a node that has
-// neither, and the two would refuse each other their votes.
+// later term. With the skip entry's own term, a replica would then seem to be behind a node that
+// has neither, and the two would refuse each other their votes.
 
 import (
 	"bytes"
@@ -72,8 +72,8 @@ func Find(store *bitcask.Store, logs *fsm.LogStore) (*raft.Log, error) {
 // TermAfter returns the term that a log has after the skip of an entry.
 func TermAfter(entry *raft.Log) uint64 { return entry.Term + skippedTerms }
 
-// Finish carries out a committed skip entry. raft must not run, and must have saved TermAfter. After
-// a crash, Find returns the entry again, or the skip is finished.
+// Finish carries out a committed skip entry. raft must not run, and must have saved TermAfter.
+// After a crash, Find returns the entry again, or the skip is finished.
 func Finish(store *bitcask.Store, logs *fsm.LogStore, entry *raft.Log) error {
 	if store.LastIndex() > entry.Index {
 		if err := store.TruncateAfter(entry.Index); err != nil {

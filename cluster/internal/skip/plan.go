@@ -26,9 +26,9 @@ import (
 const (
 	// skipped is more entries than a cluster can have lost.
 	skipped = keyspace.SkippedIndexes
-	// indexesPerMilli exceeds the lasting rate of any log, in which concurrent writes share entries,
-	// and that of etcd's revisions. Until 2056, indexes have at most 14 digits, which Lua's tostring
-	// and cjson print exactly.
+	// indexesPerMilli exceeds the lasting rate of any log, in which concurrent writes share
+	// entries, and that of etcd's revisions. Until 2056, indexes have at most 14 digits, which
+	// Lua's tostring and cjson print exactly.
 	indexesPerMilli = 100
 	// indexEpochMillis is the beginning of 2025.
 	indexEpochMillis = 1_735_689_600_000
@@ -41,7 +41,8 @@ const (
 type Plan struct {
 	// Index is the last one that is skipped.
 	Index uint64
-	// FollowsClock is false if the clock was of no use. Millis is its reading, as a time of the log.
+	// FollowsClock is false if the clock was of no use. Millis is its reading, as a time of the
+	// log.
 	FollowsClock bool
 	Millis       int64
 	// EtcdState is the record with which etcd's revision skips too. It is nil if the data has none.
