@@ -94,7 +94,8 @@ func (c *claim) acquire(ctx context.Context, m manner) (token int64, until time.
 			// left, the first renewal might not survive a failover.
 			life := min(c.ttl, longestPlace)
 			until = renewal.End(a.sent, life)
-			if token > 0 && time.Until(until) > life/2 {
+			rises := token > max(a.revision, 0) // a holder of 0.11 may hand over a lower one
+			if rises && time.Until(until) > life/2 {
 				return token, until, nil
 			}
 		}

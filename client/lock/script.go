@@ -87,6 +87,10 @@ end
 // its own clock, however late it hears of the lock. And waiters that die together are all gone
 // after the life of a place, whether or not some of them were handed the lock.
 //
+// After a restore, NAME may be older than tokens that were issued since. So the floor of a handed
+// token includes the revision of the place. A place from before the restore does no harm: its
+// waiter has lost its watch, and makes another attempt.
+//
 // A ticket is at least the cluster's revision. So a waiter whose place has expired in an outage can
 // return with its ticket, ahead of those who came later.
 const lineLua = `
@@ -120,6 +124,12 @@ local function notify(id, floor)
   local attempt, fate = string.match(call('GET', place(id)), '^(%d+) (%a+)')
   local token = issue(floor, fate)
   call('SET', place(id), string.format('%s %s %.0f', attempt, fate, token), 'KEEPTTL')
+end
+
+local function handedFloor(id)
+  if not may('GETREV', name) or not may('GETREV', place(id)) then return -1 end
+  local held, waits = call('GETREV', name)[2], call('GETREV', place(id))[2]
+  return math.min(held, waits) < 0 and -1 or math.max(held, waits)
 end
 
 local function handOver(id, floor)
@@ -257,7 +267,7 @@ local function leave(inDoubt)
     return 0
   end
   if first and not gapIsDue(first) then
-    handOver(first, may('GETREV', name) and call('GETREV', name)[2] or -1)
+    handOver(first, handedFloor(first))
     return 1
   end
   call('DELEX', name)
