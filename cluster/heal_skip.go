@@ -154,7 +154,7 @@ func (n *Node) tendSkip(ctx context.Context) {
 	if err != nil || entry == nil {
 		return
 	}
-	own := g.logs.Point(entry.Index)
+	own := skip.PointOf(g.logs.LogStore, entry)
 	for r := range askAll(ctx, n.send, ahead, compareRequest{Index: entry.Index}) {
 		same, known := own.Compare(r.answer.Point)
 		if r.err == nil && r.answer.ClusterID == n.ClusterID() && known && same && own.Term == entry.Term && r.answer.Point.Committed {

@@ -9,11 +9,13 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/raftcask/raftcask/client/lock"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
@@ -268,4 +270,55 @@ func TestPowerCutsAfterARestoreLetNoNumberGoBack(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestHolderFromBeforeTheSnapshotsHandsOverAHigherToken(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, withEtcdAndConsul, func(r *rack) {
+		db := r.sdks(1)[0]
+		defer db.Close()
+		holder, err := lock.Acquire(r.t.Context(), db, "report", time.Hour)
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		snapshots := r.snapshotVolumes()
+		r.leader().do("FLUSHALL")
+		lost := r.issueNumbers()
+		r.restoreVolumes(snapshots)
+		r.start(r.machines...)
+		r.awaitWhole()
+		time.AfterFunc(500*time.Millisecond, func() { _ = holder.Release() })
+		r.wantHigherNumbers(lost)
+	})
+}
+
+// No leader can tell the node of the commit, because too few others run.
+func TestNodeLearnsOfASkipFromOneThatHasSkipped(t *testing.T) {
+	t.Parallel()
+	withRack(t, 5, nil, func(r *rack) {
+		r.restoreVolumes(r.snapshotVolumes())
+		stored := make(chan *rackMachine, 100)
+		for _, m := range r.machines {
+			disk, once := m.disk, new(sync.Once)
+			m.hook = func(op simdisk.Op) *simdisk.Fault {
+				if op.Kind != simdisk.OpSync || !strings.HasSuffix(op.Name, ".seg") {
+					return nil
+				}
+				if text, _ := vfs.ReadFile(disk, op.Name); strings.Contains(string(text), "raftcask-skip") {
+					once.Do(func() { stored <- m })
+					time.Sleep(10 * time.Millisecond)
+				}
+				return nil
+			}
+		}
+		r.start(r.machines...)
+		leader, late := <-stored, <-stored
+		r.kill(late)
+		r.set("k", "v")
+		r.kill(r.machines...)
+		skips := strings.Count(r.log.String(), "skipped ahead")
+		r.start(leader, late)
+		r.await("it has skipped", func() bool { return strings.Count(r.log.String(), "skipped ahead") > skips })
+	})
 }

@@ -92,7 +92,9 @@ func Finish(store *bitcask.Store, logs *fsm.LogStore, entry *raft.Log) error {
 	}
 	info.Index, info.Term = Target(entry), TermAfter(entry)
 	info.ID = fmt.Sprintf("%d-%d-skipped", info.Term, info.Index)
-	info.Terms = append(info.Terms, snapshotinfo.TermStart{Index: info.Index, Term: info.Term, Digest: info.LogDigest, SkippedIn: entry.Term})
+	info.Terms = append(info.Terms, snapshotinfo.TermStart{
+		Index: info.Index, Term: info.Term, Digest: info.LogDigest, SkippedFrom: entry.Index, SkippedIn: entry.Term,
+	})
 	described, err := json.Marshal(info)
 	if err != nil {
 		return err
@@ -101,11 +103,21 @@ func Finish(store *bitcask.Store, logs *fsm.LogStore, entry *raft.Log) error {
 }
 
 // LastTerm returns the term of the last skip entry that a store has finished, or 0.
-func LastTerm(store *bitcask.Store) (term uint64) {
-	for _, start := range saved(store).Terms {
-		term = max(term, start.SkippedIn)
+func LastTerm(store *bitcask.Store) uint64 { return saved(store).LastSkip().SkippedIn }
+
+// PointOf describes a skip entry of this log, so that it can be compared with a log that has
+// skipped it. Such a log knows only where the entry's term began.
+func PointOf(logs *fsm.LogStore, entry *raft.Log) fsm.Point {
+	p := logs.Point(entry.Index)
+	for index := entry.Index - 1; p.Start == 0 && p.Term == entry.Term; index-- {
+		earlier := logs.Point(index)
+		if earlier.Term != entry.Term {
+			p.Start = logs.Point(index + 1).Digest
+			break
+		}
+		p.Start = earlier.Start // it is known if that entry is applied
 	}
-	return term
+	return p
 }
 
 // saved returns the description of the saved snapshot. It is empty if there is none.

@@ -22,8 +22,8 @@ type TermStart struct {
 	// Digest is that of the log up to this entry. It is 0 if an older version wrote the entry,
 	// without a random extension.
 	Digest uint32
-	// SkippedIn is set if the log has skipped to this index. It is the term of the skip entry.
-	SkippedIn uint64 `json:",omitempty"`
+	// These are the index and the term of the skip entry, if the log has skipped to Index.
+	SkippedFrom, SkippedIn uint64 `json:",omitempty"`
 }
 
 // Sending is what a sender tells for the receiver's log.
@@ -36,4 +36,14 @@ type Sending struct {
 func Parse(data []byte) (*Info, error) {
 	info := new(Info)
 	return info, json.Unmarshal(data, info)
+}
+
+// LastSkip returns the place to which the log has last skipped, or the zero value.
+func (info *Info) LastSkip() (last TermStart) {
+	for _, start := range info.Terms {
+		if start.SkippedIn != 0 {
+			last = start
+		}
+	}
+	return last
 }
