@@ -26,6 +26,8 @@ type RemoteCheckpoint = backup.Remote
 //
 //	Cluster string // the same for all stores that have the same log
 //	Addr    string // at which the store was reached
+//
+//	SkippedFrom, SkippedTo uint64 // the indexes between them were lost in a restore
 type BackupOrigin = backup.Origin
 
 // OriginOfBackup returns the zero value unless dir holds the backup of a RemoteCheckpoint.

@@ -90,3 +90,24 @@ func TestRecoverLetsAPersonChooseBetweenHistories(t *testing.T) {
 	second.WaitReady()
 	c.MustHave("new", 2, second)
 }
+
+func TestRestoredVolumeDoesNotReplaceTheBackupOfItsLostWrites(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 1, "--segment-bytes", "4MiB")
+	n, earlier, later := c.Nodes[0], filepath.Join(c.Dir, "earlier"), filepath.Join(c.Dir, "later")
+	awaitReply(t, n, "INFO raft", "raft_feature_level:7")
+	backUp(t, earlier, n.Resp)
+	n.Stop()
+	putBack := snapshotVolume(t, n)
+	n.Start()
+	n.WaitReady()
+	c.MustWrite("lost", 20, n)
+	backUp(t, later, n.Resp)
+	n.Stop()
+	putBack()
+	mustSay(t, 0, "as restored", "cask", "mark-restored", n.Data)
+	n.Start()
+	n.WaitReady()
+	mustSay(t, 1, "entries that the store no longer has", "backup", later, "--addr", n.Resp)
+	backUp(t, earlier, n.Resp)
+}

@@ -229,6 +229,9 @@ func (b *backup) readOld() error {
 // store that was rolled back to an older state can write another entry with the same index and
 // term.
 func (b *backup) continues(c *disk.Checkpoint) (bool, error) {
+	if o := originOf(&b.source.Meta); o.SkippedFrom < c.AppliedIndex && c.AppliedIndex < o.SkippedTo {
+		return false, nil
+	}
 	var own, copied *disk.Frame
 	for i, sm := range b.source.Meta.Segments {
 		if mayHold(&sm, c.AppliedIndex) {

@@ -17,6 +17,10 @@ type Origin struct {
 	// replace an older backup of another.
 	Cluster string `json:"cluster_id"`
 	Addr    string `json:"addr"` // at which the store was reached
+	// The log has skipped the indexes between these two. A backup that ends there has entries that
+	// the store has lost.
+	SkippedFrom uint64 `json:"skipped_from,omitempty"`
+	SkippedTo   uint64 `json:"skipped_to,omitempty"`
 }
 
 // originOf returns the zero value for a backup that records no origin.

@@ -334,6 +334,9 @@ type source struct {
 	ClusterID  string          `json:"cluster_id"`
 	Checkpoint json.RawMessage `json:"checkpoint"`
 	TellsIndex bool            `json:"with_index"`
+
+	SkippedFrom uint64 `json:"skipped_from"`
+	SkippedTo   uint64 `json:"skipped_to"`
 }
 
 // isToBlame reports whether the error of a copy comes from the node, so that another node may
@@ -406,7 +409,8 @@ func (s *source) copy(ctx context.Context, save func(*bitcask.RemoteCheckpoint) 
 	s.withIndex = s.TellsIndex && !s.fullSpeed
 	var done, total atomic.Int64
 	remote := &bitcask.RemoteCheckpoint{
-		Origin: bitcask.BackupOrigin{Cluster: s.ClusterID, Addr: s.addr}, Description: s.Checkpoint, FS: cli.ComputerOf(ctx).FS,
+		Origin:      bitcask.BackupOrigin{Cluster: s.ClusterID, Addr: s.addr, SkippedFrom: s.SkippedFrom, SkippedTo: s.SkippedTo},
+		Description: s.Checkpoint, FS: cli.ComputerOf(ctx).FS,
 		Read: func(segment uint32, p []byte, offset int64) error {
 			err := s.read(segment, p, offset)
 			s.failed = err != nil

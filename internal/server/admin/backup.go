@@ -9,6 +9,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/snapshotinfo"
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/server/admin/backups"
 )
@@ -18,7 +19,13 @@ func (s *Commands) backup(ctx context.Context, _ [][]byte) (any, error) {
 	if errors.Is(err, backups.ErrNoLeader) {
 		return nil, replyError{command.Err("CLUSTERDOWN " + err.Error())}
 	}
+	var skip snapshotinfo.TermStart
+	for _, saved := range s.Node.Group().Store().Checkpoints() {
+		info, _ := snapshotinfo.Parse(saved.Info) // the node could not have started with a wrong one
+		skip = info.LastSkip()
+	}
 	return map[string]any{
+		"skipped_from": skip.SkippedFrom, "skipped_to": skip.Index,
 		"node": datadir.NameOf(s.Node.ID()), "cluster_id": s.Node.ClusterID(), "checkpoint": checkpoint,
 		"with_index": true, // release 0.3 does not know WITHINDEX
 	}, err
