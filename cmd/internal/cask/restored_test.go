@@ -25,7 +25,7 @@ func TestMarkRestoredKeepsTheOwnerAndCanBeRepeated(t *testing.T) {
 	must(t, os.Chmod(identity, 0o660))
 	must(t, os.Remove(lock))
 	for range 2 {
-		run(t, 0, "mark-restored "+dir, "(node n1) as restored", "fencing tokens")
+		run(t, 0, "mark-restored "+dir, "(node n1) as restored", "whom they wait for")
 	}
 	for _, name := range []string{identity, lock} {
 		info, err := os.Stat(name)
