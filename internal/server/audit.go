@@ -27,6 +27,7 @@ type auditFile struct {
 	log     *slog.Logger // receives what cannot be written to the file
 	limited *slog.Logger // the same for failed logins, which unauthenticated clients can cause
 	queue   *logging.Queue
+	lines   logging.Lines // only the queue's goroutine uses it, after newAuditLog
 }
 
 // newAuditLog returns a logger that records who has changed what, and a function that counts the
@@ -56,7 +57,10 @@ func (a *auditFile) append(line []byte) error {
 	if err != nil {
 		return err
 	}
-	_, err = file.Write(line)
+	a.lines.Reopened(file)
+	if len(line) > 0 { // a full disk must not keep the node from starting
+		_, err = a.lines.Write(line)
+	}
 	return errors.Join(err, file.Close())
 }
 

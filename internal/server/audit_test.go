@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // TestAuditLogIsAFileOfItsOwn: the log writes one JSON object per line, even after its file was
@@ -44,5 +46,29 @@ func TestAuditLogIsAFileOfItsOwn(t *testing.T) {
 	}
 	if _, _, err := newAuditLog(path, slog.Default()); err == nil {
 		t.Error("a file that cannot be written is taken")
+	}
+}
+
+func TestTornLineOfTheAuditLogSpoilsNoOther(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "audit.json")
+	const torn = `{"event":"FLU`
+	tear := func() {
+		if err := os.WriteFile(path, []byte(torn), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	tear()
+	log, _, err := newAuditLog(path, slog.Default())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, cause := range []string{"a crash", "a full disk"} {
+		log.Info("audit", "event", cause)
+		rig.Holds(t, "the event after "+cause+" has its own line", func() bool {
+			text, _ := os.ReadFile(path)
+			line, separate := strings.CutPrefix(string(text), torn+"\n")
+			return separate && json.Valid([]byte(line)) && strings.Contains(line, cause)
+		})
+		tear()
 	}
 }

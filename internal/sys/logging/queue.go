@@ -32,8 +32,8 @@ type Queue struct {
 	began time.Time     // when the current write began
 }
 
-// NewQueue returns a Queue that writes to w.
-func NewQueue(w io.Writer) *Queue { return &Queue{to: w} }
+// NewQueue returns a Queue that writes to w, through Lines.
+func NewQueue(w io.Writer) *Queue { return &Queue{to: NewLines(w)} }
 
 // Write adds a line, and never fails.
 func (q *Queue) Write(line []byte) (int, error) {
