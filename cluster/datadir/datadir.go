@@ -43,7 +43,7 @@ func LockOn(fs vfs.FS, dir string) (io.Closer, error) {
 	lock, err := fs.Lock(filepath.Join(dir, dirLock), holder)
 	var locked *vfs.LockedError
 	if errors.As(err, &locked) {
-		return nil, fmt.Errorf("%w: %s is held by %s; stop it, or use another directory", bitcask.ErrLocked, dir, locked.Holder)
+		return nil, fmt.Errorf("%w: %s is held by %s; stop it first; a further node needs a directory of its own", bitcask.ErrLocked, dir, locked.Holder)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("lock the data directory: %w", err)

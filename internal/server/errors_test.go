@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"log/slog"
 	"net"
+	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -28,7 +30,7 @@ func TestStartErrorsSayWhatToDo(t *testing.T) {
 		{&portError{"HTTP", "--http-addr", ":80", syscall.EACCES}, []string{":80", "above 1023", "--http-addr"}},
 		{fmt.Errorf("open: %w (held by pid 12)", bitcask.ErrLocked), []string{"/data/n1", "in use", "pid 12", "--data"}},
 		{fmt.Errorf("segment 7 at 4096: %w", bitcask.ErrCorrupt), []string{"/data/n1", "damaged", "segment 7 at 4096", "cluster remove", "delete nothing yet", "the cluster id that this node had", "cask salvage", "every node that is left, damaged or not", "the copy with the highest term"}},
-		{fmt.Errorf("create: %w", syscall.EROFS), []string{"/data/n1", "not writable", "--data"}},
+		{fmt.Errorf("create: %w", syscall.EROFS), []string{"/data/n1", "read-only", "--data"}},
 		{fmt.Errorf("create: %w", fs.ErrPermission), []string{"/data/n1", "not writable", "--data"}},
 		{syscall.ENOSPC, []string{"no space", "/data/n1"}},
 	} {
@@ -44,6 +46,28 @@ func TestStartErrorsSayWhatToDo(t *testing.T) {
 	}
 	if plain := errors.New("x"); !errors.Is(explain(cfg, plain), plain) {
 		t.Error("an error that is not known was changed")
+	}
+}
+
+func TestEachErrorOfTheDiskHasItsOwnRemedyAndNoneAbandonsTheData(t *testing.T) {
+	cfg := Config{DataDir: t.TempDir()}
+	if err := os.WriteFile(filepath.Join(cfg.DataDir, datadir.IdentityFile), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	remedies := map[syscall.Errno]string{
+		syscall.EROFS: "mount it writable", syscall.EACCES: "its permissions", syscall.EPERM: "lsattr", syscall.ENOSPC: "enlarge the volume",
+		syscall.EDQUOT: "raise the quota", syscall.EFBIG: "ulimit -f", syscall.ESTALE: "mount it again", syscall.ENOLCK: "with locks",
+		syscall.EMFILE: "ulimit -n", syscall.ENFILE: "fs.file-max",
+	}
+	for errno := range remedies {
+		err := &fs.PathError{Op: "open", Path: "LOCK", Err: errno}
+		for _, text := range []string{explain(cfg, err).Error(), fatalText(cfg.DataDir, err)} {
+			for other, remedy := range remedies {
+				if strings.Contains(text, remedy) != (other == errno) || strings.Contains(text, "choose another") {
+					t.Errorf("%v, and the remedy %q: %s", errno, remedy, text)
+				}
+			}
+		}
 	}
 }
 
