@@ -16,6 +16,7 @@ import (
 	"github.com/raftcask/raftcask/internal/server/ownhost"
 	"github.com/raftcask/raftcask/internal/sys/native"
 	"github.com/raftcask/raftcask/internal/sys/network"
+	"github.com/raftcask/raftcask/internal/sys/vitals"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -40,7 +41,25 @@ func (s *Server) advertise(ctx context.Context) error {
 	if err := s.advertiseGossip(ctx); err != nil {
 		return err
 	}
+	s.warnOfPassingAddresses()
 	return s.advertiseSentinel()
+}
+
+// warnOfPassingAddresses logs the advertised addresses that may stop working while the node runs,
+// and keeps them for doctor.
+func (s *Server) warnOfPassingAddresses() {
+	const remedy = "Give --peer-advertise, --resp-advertise and --http-advertise an address that only this machine has, and that lasts."
+	warn := func(harmful bool, text string) {
+		s.log.Warn(text + ". " + remedy)
+		s.cfg.Sources.Ignored = append(slices.Clone(s.cfg.Sources.Ignored), vitals.Ignored{Logged: true, Harmful: harmful, Text: text, Remedy: remedy})
+	}
+	hosts := []string{hostOf(s.advertised.peer), hostOf(s.advertised.resp), hostOf(s.advertised.http), hostOf(s.cfg.Gossip.Advertise)}
+	if i := slices.IndexFunc(hosts, ownhost.IsTemporary); i >= 0 {
+		warn(true, "this node advertises "+hosts[i]+", a temporary IPv6 address, and drops out when that expires")
+	}
+	if choice := s.reach.choice; choice.MayBeShared {
+		warn(false, fmt.Sprintf("this node advertises %s of its loopback interface, and drops out if other machines get that address too, as behind a balancer", choice.Host))
+	}
 }
 
 // advertiseGossip replaces a name that is loopback on this machine. Others resolve the names of the

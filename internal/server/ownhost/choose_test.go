@@ -21,6 +21,10 @@ var (
 	ipv6    = machine.Address{Prefix: netip.MustParsePrefix("2001:db8::1/64"), Interface: "eth1"}
 	docker  = machine.Address{Prefix: netip.MustParsePrefix("172.17.0.1/16"), Interface: "docker0", Internal: true}
 
+	temporary = machine.Address{Prefix: netip.MustParsePrefix("2001:db8::7e3/64"), Interface: "eth1", Temporary: true}
+	otherIPv6 = machine.Address{Prefix: netip.MustParsePrefix("fd00::1/64"), Interface: "eth1"}
+	balancer  = machine.Address{Prefix: netip.MustParsePrefix("10.0.0.100/32"), Interface: "lo", Internal: true, Loopback: true}
+
 	errNoName = errors.New("no such host")
 )
 
@@ -60,11 +64,29 @@ func TestNodeAdvertisesWhatOthersReach(t *testing.T) {
 		"late network, alone":      {Facts{own: has(docker), last: tried(public)}, docker, true},
 		"new lease":                {Facts{own: has(moved), members: far(moved), last: worked(private)}, moved, false},
 		"new machine":              {Facts{own: has(public), members: near(public), last: worked(private)}, public, false},
+		"temporary, guessed":       {Facts{own: has(temporary, ipv6)}, ipv6, false},
+		"temporary, by route":      {Facts{own: has(otherIPv6, temporary, ipv6), seeds: near(temporary)}, ipv6, false},
+		"temporary, member":        {Facts{own: has(temporary, ipv6), members: near(temporary), last: worked(temporary)}, ipv6, false},
+		"temporary, expired":       {Facts{own: has(ipv6), members: near(ipv6), last: worked(temporary)}, ipv6, false},
+		"only temporary":           {Facts{own: has(temporary), seeds: near(temporary)}, temporary, false},
+		"balancer on lo":           {Facts{own: has(balancer, public)}, public, false},
+		"join names the balancer":  {Facts{own: has(balancer, public), seeds: []route{{balancer, balancer.Addr()}}}, public, false},
+		"balancer was chosen":      {Facts{own: has(balancer, public), last: tried(balancer)}, public, false},
+		"routed address on lo":     {Facts{own: has(balancer, public), seeds: far(balancer)}, balancer, false},
 		"recovered elsewhere":      {Facts{own: has(public), last: worked(private)}, public, false},
 	} {
 		tc.facts.knowsMembers = len(tc.facts.members) > 0
 		if got := tc.facts.Choose(); got.Host != tc.want.Addr() || (got.Doubt != "") != tc.waits {
 			t.Errorf("%s: got %v (%s), with the doubt %q", name, got.Host, got.Reason, got.Doubt)
+		}
+	}
+}
+
+func TestMemberAtTheAddressOfABalancerIsWarned(t *testing.T) {
+	for from, want := range map[machine.Address]bool{private: true, balancer: false} {
+		got := Facts{own: has(balancer, private), members: far(from), knowsMembers: true, last: worked(balancer)}.Choose()
+		if got.Host != balancer.Addr() || got.MayBeShared != want {
+			t.Errorf("with routes from %v: %+v", from, got)
 		}
 	}
 }

@@ -10,8 +10,15 @@ import (
 type Address struct {
 	netip.Prefix
 	Interface string
-	// Internal reports that the interface is down, or leads only to containers and virtual machines.
+	// Internal reports that the interface is down, or leads only to this machine, its containers
+	// and its virtual machines.
 	Internal bool
+	// Loopback reports that the interface is the one for loopback. The machines behind a balancer
+	// with direct server return all have that balancer's address there.
+	Loopback bool
+	// Temporary reports an address of IPv6's privacy extensions (RFC 8981), which ends within days.
+	// Only Linux tells.
+	Temporary bool
 }
 
 // guestInterface matches the names that Docker, Podman, libvirt, LXC, Kubernetes and the hypervisors
@@ -25,16 +32,18 @@ func Addresses() (all []Address, _ error) {
 	if err != nil {
 		return nil, err
 	}
-	isolated, gateways := isolatedBridges(), defaultRoutes()
+	isolated, gateways, temporary := isolatedBridges(), defaultRoutes(), temporaryAddresses()
 	for _, in := range interfaces {
 		addrs, err := in.Addrs()
 		if err != nil {
 			return nil, err
 		}
 		leadsNowhere := isolated[in.Index] || guestInterface.MatchString(in.Name) || in.Flags&net.FlagUp == 0
+		loopback := in.Flags&net.FlagLoopback != 0
+		internal := loopback || (leadsNowhere && !gateways[in.Index])
 		for _, addr := range addrs {
 			if prefix, err := netip.ParsePrefix(addr.String()); err == nil && prefix.Addr().IsGlobalUnicast() {
-				all = append(all, Address{prefix, in.Name, leadsNowhere && !gateways[in.Index]})
+				all = append(all, Address{prefix, in.Name, internal, loopback, temporary[prefix.Addr()]})
 			}
 		}
 	}

@@ -3,6 +3,7 @@ package machine
 import (
 	"bytes"
 	"encoding/binary"
+	"net/netip"
 	"syscall"
 )
 
@@ -44,6 +45,19 @@ func defaultRoutes() map[int]bool {
 		}
 	}
 	return indexes
+}
+
+// temporaryAddresses returns the addresses of IPv6 that the kernel replaces after a while.
+func temporaryAddresses() map[netip.Addr]bool {
+	temporary := map[netip.Addr]bool{}
+	for _, row := range kernelTable(syscall.RTM_GETADDR, syscall.RTM_NEWADDR) {
+		// In IPv4, the same bit marks a secondary address.
+		if family, flags := row.header[0], row.header[2]; family == syscall.AF_INET6 && flags&syscall.IFA_F_TEMPORARY != 0 {
+			addr, _ := netip.AddrFromSlice(row.attributes[syscall.IFA_ADDRESS])
+			temporary[addr] = true
+		}
+	}
+	return temporary
 }
 
 // kernelRow is a message of rtnetlink(7).

@@ -2,7 +2,11 @@
 
 package machine
 
+import "net/netip"
+
 // On these systems, only the name of an interface tells where it leads.
 
 func isolatedBridges() map[int]bool { return nil }
 func defaultRoutes() map[int]bool   { return nil }
+
+func temporaryAddresses() map[netip.Addr]bool { return nil }

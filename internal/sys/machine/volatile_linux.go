@@ -24,9 +24,45 @@ func Volatile(dir string) string {
 		return "tmpfs"
 	case unix.RAMFS_MAGIC:
 		return "ramfs"
+	case unix.OVERLAYFS_SUPER_MAGIC:
+		return belowOverlay(&system)
 	}
-	if driver := strings.TrimRight(deviceOf(dir), "0123456789"); driver == "zram" || driver == "ram" {
+	if isRAMDisk(deviceOf(dir)) {
 		return "a RAM disk"
+	}
+	return ""
+}
+
+func isRAMDisk(device string) bool {
+	driver := strings.TrimRight(device, "0123456789")
+	return driver == "zram" || driver == "ram"
+}
+
+// belowOverlay is Volatile for an overlay. Its option upperdir may be relative, or name a path from
+// before the root was changed. But an overlay reports the size of its writable layer, in blocks and
+// in inodes, so belowOverlay looks for a file system in memory with the same two numbers.
+func belowOverlay(overlay *unix.Statfs_t) string {
+	mounts, _ := os.ReadFile("/proc/self/mountinfo") // without it, the system shows nothing
+	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
+	for line := range strings.Lines(string(mounts)) {
+		before, after, _ := strings.Cut(line, " - ")
+		mount, source := strings.Fields(before), strings.Fields(after) // see proc_pid_mountinfo(5)
+		if len(mount) < 5 || len(source) < 2 {
+			continue
+		}
+		kind := source[0]
+		if isRAMDisk(strings.TrimPrefix(source[1], "/dev/")) {
+			kind = "a RAM disk"
+		} else if kind != "tmpfs" && kind != "ramfs" {
+			continue // a network file system could hang
+		}
+		var layer unix.Statfs_t
+		if err := unix.Statfs(unescape.Replace(mount[4]), &layer); err != nil || layer.Type == overlay.Type {
+			continue // another mount hides this one
+		}
+		if layer.Blocks == overlay.Blocks && layer.Files == overlay.Files {
+			return "an overlay over " + kind
+		}
 	}
 	return ""
 }

@@ -1,0 +1,67 @@
+package ownhost
+
+// This file keeps a node from advertising an address that will end, or that other machines have
+// too.
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/raftcask/raftcask/internal/sys/machine"
+)
+
+// lasting returns the facts without temporary addresses of IPv6, as far as their interfaces have
+// others. It also drops the routes that only lead to an address on the loopback interface: --join
+// may name a balancer, and each machine behind that balancer has its address there.
+func (f Facts) lasting() Facts {
+	mend := func(routes []route) (mended []route) {
+		for _, r := range routes {
+			mended = append(mended, route{f.standIn(r.from), r.to})
+		}
+		return mended
+	}
+	next := f
+	next.seeds = slices.DeleteFunc(mend(f.seeds), func(r route) bool { return r.from.Loopback && r.from.Addr() == r.to })
+	next.members = mend(f.members)
+	next.own = slices.DeleteFunc(slices.Clone(f.own), func(a machine.Address) bool { return f.standIn(a) != a })
+	if last, present := f.find(f.last.Host); present {
+		next.last.Host = f.standIn(last).Addr()
+	}
+	return next
+}
+
+// standIn returns the address to advertise instead of a temporary one, and otherwise a itself.
+func (f Facts) standIn(a machine.Address) machine.Address {
+	best := a
+	for _, other := range f.own {
+		if !a.Temporary || other.Temporary || other.Interface != a.Interface || other.Addr().Is4() {
+			continue
+		}
+		if other.Contains(a.Addr()) {
+			return other
+		}
+		if best.Temporary {
+			best = other
+		}
+	}
+	return best
+}
+
+// mayBeShared reports whether host is on the loopback interface, although this machine reaches the
+// other nodes from another address.
+func (f Facts) mayBeShared(host netip.Addr) bool {
+	addr, _ := f.find(host)
+	toOthers := slices.DeleteFunc(slices.Concat(f.seeds, f.members), func(r route) bool { return r.from.Addr() == r.to })
+	fromHost := slices.ContainsFunc(toOthers, func(r route) bool { return r.from.Addr() == host })
+	return addr.Loopback && len(toOthers) > 0 && !fromHost
+}
+
+// IsTemporary reports whether host is a temporary IPv6 address of this machine.
+func IsTemporary(host string) bool {
+	ip, err := netip.ParseAddr(host)
+	if err != nil || !ip.Is6() || !ip.IsGlobalUnicast() {
+		return false
+	}
+	own, _ := machine.Addresses() // after an error, nothing is known
+	return slices.ContainsFunc(own, func(a machine.Address) bool { return a.Addr() == ip && a.Temporary })
+}
