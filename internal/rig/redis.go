@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -23,6 +24,19 @@ func StartRedis(t testing.TB, flags ...string) string {
 // file, which a Sentinel needs.
 func StartRedisAt(t testing.TB, addr, config string, flags ...string) *Process {
 	t.Helper()
+	return startServer(t, []string{"redis-server"}, addr, config, flags)
+}
+
+// StartOfDebian13 is StartRedis for Debian 13's "redis-server" or "valkey-server". It needs root.
+func StartOfDebian13(t testing.TB, program string, flags ...string) string {
+	t.Helper()
+	addr := FreeAddr(t)
+	startServer(t, Debian13(program), addr, "", flags)
+	return addr
+}
+
+func startServer(t testing.TB, program []string, addr, config string, flags []string) *Process {
+	t.Helper()
 	if testing.Short() {
 		t.Skip("needs redis-server")
 	}
@@ -33,7 +47,7 @@ func StartRedisAt(t testing.TB, addr, config string, flags ...string) *Process {
 	if err := errors.Join(err, os.WriteFile(file, []byte(config), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command("redis-server", append([]string{file}, flags...)...)
+	cmd := exec.Command(program[0], slices.Concat(program[1:], []string{file}, flags)...)
 	cmd.Dir = dir
 	server, err := StartLogged(cmd, filepath.Join(dir, "log"))
 	if err != nil {

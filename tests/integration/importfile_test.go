@@ -99,7 +99,11 @@ func (n *fileTarget) contents() string {
 				value = n.do("ZRANGE " + k + " 0 -1 WITHSCORES")
 			case "hash":
 				for _, field := range sorted("HKEYS", k) {
-					value = fmt.Sprint(value, field, n.do("HGET "+k+" "+field), minutes(n.redis.Do("HPEXPIRETIME", k, "FIELDS", "1", field).([]any)[0]))
+					var expiry any = int64(-1) // Valkey 8 has no times of fields
+					if times, ok := n.redis.Do("HPEXPIRETIME", k, "FIELDS", "1", field).([]any); ok {
+						expiry = times[0]
+					}
+					value = fmt.Sprint(value, field, n.do("HGET "+k+" "+field), minutes(expiry))
 				}
 			case "stream":
 				pending := n.do("XPENDING "+k+" mail - + 9") + n.do("XPENDING "+k+" audit - + 9")

@@ -23,6 +23,7 @@ import (
 
 // The codes of the records that are no keys, with what follows each. libraryForm is one too.
 const (
+	codeNoEviction = 241 // nothing; in Redis, BLESS protects the next key from eviction
 	codeTemplate   = 242 // id, count × field
 	codeKeyMeta    = 243 // count × (class(4), data of a module); in Valkey, a slot migration
 	codeSlot       = 244 // slot, keys, keys that expire
@@ -179,6 +180,8 @@ func (s *scanner) readSignature() {
 
 func (s *scanner) record() {
 	switch code := s.byte(); code {
+	case codeNoEviction: // raftcask evicts no key
+		check(!s.valkey)
 	case codeTemplate:
 		s.template()
 	case codeKeyMeta:

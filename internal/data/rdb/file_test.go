@@ -107,7 +107,11 @@ func laterForms() map[string][]byte {
 		"k: v= the file has no checksum":             []byte(redis + text + "\xff\x00\x00\x00\x00\x00\x00\x00\x00"),
 		"k: v=":                                      append(fileOf(redis, text), strings.Repeat("a1", 20)...),
 		"14 more bytes follow the end":               append(fileOf(redis, text), "*1\r\n$4\r\nPING\r\n"...),
-		"its type 24 is unknown":                     fileOf("VALKEY081\x18\x01k"),
+		"its type 25 is unknown":                     fileOf("VALKEY083\x19\x01k"),
+		"its type 33 is unknown":                     fileOf(redis, "\x21\x01k"),
+		"kept: v= k: v=":                             fileOf(redis, "\xf1\x00\x04kept\x01v", text),
+		`type "path hash" k: v=`:                     fileOf("VALKEY081\x17\x01p\x02\x01a\x01\x01f\x01v\x03a/b\x02\x01f\xc0\x07\x01g\x00", text),
+		`type "set with members that expire" k: v=`:  fileOf("VALKEY082\x18\x01s\x02\x01a", timestamp(3), "\xc0\x07", timestamp(4), text),
 		"taking over slots":                          fileOf("VALKEY080\xf3"),
 		"before 2.6":                                 []byte("REDIS0003\xff"),
 	}

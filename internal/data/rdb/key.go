@@ -6,8 +6,16 @@ package rdb
 //	26, 27  stream   see stream.go
 //	30      hash     a listpack: the id of a template, and a value for each of its fields
 //	32      hash     the same as a length and strings
-//	 7      the id and the data of a module's type, which are passed over
-//	28      an array, which is passed over
+//
+// These forms are passed over, because raftcask lacks their types:
+//
+//	 7      the id and the data of a module's type
+//	28      an array; see skipArray
+//	23      in Valkey, a path hash: count × (path, count × (field, value))
+//	24      in Valkey, a set whose members expire: count × (member, time(8))
+//
+// Valkey's are those of rdbSaveObject in its src/rdb.c. A form whose layout is unknown ends the
+// scan, because nothing tells where the next key begins.
 
 import (
 	"bytes"
@@ -20,7 +28,8 @@ import (
 )
 
 const (
-	moduleForm, arrayForm = 7, 28
+	moduleForm, arrayForm      = 7, 28
+	pathHashForm, timedSetForm = 23, 24 // in Valkey
 	// maxKeptBytes is the longest value that a Key holds itself, which saves a read of the file.
 	maxKeptBytes = 16 << 10
 )
@@ -55,7 +64,7 @@ type Key struct {
 // readKey checks the key of a record, and notes what it is.
 func (s *scanner) readKey(code byte) {
 	k := &Key{Database: s.database, ExpireAt: s.expireAt, file: s.file, form: code}
-	if code != moduleForm && !s.isArray(code) {
+	if s.skipper(code) == nil {
 		var f form
 		f, k.foreign = s.formOf(code)
 		k.Type, k.read = f.of, f.read
@@ -79,7 +88,21 @@ func (s *scanner) readKey(code byte) {
 	s.lastKey, s.expireAt = k, 0
 }
 
-func (s *scanner) isArray(code byte) bool { return code == arrayForm && !s.valkey }
+// skipper returns nil unless raftcask lacks the type of a form. The function passes over a value,
+// and returns the name of its type.
+func (s *scanner) skipper(code byte) func(*decoder) string {
+	switch {
+	case code == moduleForm:
+		return (*decoder).skipModule
+	case code == arrayForm && !s.valkey:
+		return (*decoder).skipArray
+	case code == pathHashForm && s.valkey:
+		return (*decoder).skipPathHash
+	case code == timedSetForm && s.valkey:
+		return (*decoder).skipTimedSet
+	}
+	return nil
+}
 
 // formOf is the function formOf for a file. It also reports whether only files have the form.
 func (s *scanner) formOf(code byte) (_ form, foreign bool) {
@@ -108,12 +131,9 @@ func (s *scanner) formOf(code byte) (_ form, foreign bool) {
 }
 
 func (s *scanner) readValue(k *Key) {
-	switch {
-	case k.form == moduleForm:
-		k.Unsupported = fmt.Sprintf("raftcask does not have the type %q", s.skipModule())
-	case s.isArray(k.form):
-		s.skipArray()
-		k.Unsupported = `raftcask does not have the type "array"`
+	switch skip := s.skipper(k.form); {
+	case skip != nil:
+		k.Unsupported = fmt.Sprintf("raftcask does not have the type %q", skip(s.decoder))
 	case k.Type == TypeString:
 		k.Size = int64(s.skipString())
 		k.Len = k.Size
@@ -192,7 +212,7 @@ func (d *decoder) fillTemplate(fields [][]byte, value func() []byte) {
 }
 
 // skipArray passes over count, whether a cursor follows, and count × (index, kind, element).
-func (d *decoder) skipArray() {
+func (d *decoder) skipArray() string {
 	const text, integer, float, shortText = 0, 1, 2, 3
 	count := d.length()
 	if d.length() != 0 {
@@ -209,6 +229,26 @@ func (d *decoder) skipArray() {
 			check(false)
 		}
 	}
+	return "array"
+}
+
+func (d *decoder) skipPathHash() string {
+	for range d.length() {
+		d.skipString()
+		for range d.length() {
+			d.skipString()
+			d.skipString()
+		}
+	}
+	return "path hash"
+}
+
+func (d *decoder) skipTimedSet() string {
+	for range d.length() {
+		d.skipString()
+		d.take(8)
+	}
+	return "set with members that expire"
 }
 
 // Member is a string's value, a member of a collection, or an entry of a stream.
