@@ -158,7 +158,7 @@ func checkGreeting(command, answer string) error {
 	switch word := code(answer); {
 	case word == "WRONGPASS":
 		return loginError{errorReply(answer)}
-	case answer == needsTLS:
+	case answer == word+needsTLS:
 		return &tlsError{errorReply(answer), "connect with --tls, --tls-ca or rediss:// (Options.TLS)"}
 	case answer == farewell:
 		return errorReply(answer)

@@ -49,6 +49,8 @@ join: [127.0.0.1:10379]
 # After a renewal, run "systemctl reload raftcask".
 #tls-cert: /etc/raftcask/tls.crt
 #tls-key: /etc/raftcask/tls.key
+# Serve clients without TLS too, while TLS is added to a running cluster (docs/hardening.md).
+#tls-optional: true
 
 # The largest number of nodes that vote. Further nodes are standbys, which replace lost voters.
 #voters: 5

@@ -59,7 +59,10 @@ type Peer struct {
 type Member struct {
 	ID, Name, PeerURL string
 	ClientURL         string // empty if the node has no port for etcd's API
-	Learner           bool
+	// PlainURL replaces ClientURL for clients without TLS. It is empty unless TLS is optional
+	// there.
+	PlainURL string
+	Learner  bool
 }
 
 // number returns the number by which etcd's API knows a node or a cluster, or 0 for none.
@@ -91,7 +94,9 @@ func (c *call) memberList(*pb.MemberListRequest) (*pb.MemberListResponse, error)
 	out := &pb.MemberListResponse{Header: c.header(0)}
 	for _, m := range c.server.cfg.Cluster.Members(c.ctx) {
 		member := &pb.Member{ID: number(m.ID), Name: m.Name, IsLearner: m.Learner}
-		if m.ClientURL != "" {
+		if m.PlainURL != "" && !c.conn.secure {
+			member.ClientURLs = []string{m.PlainURL}
+		} else if m.ClientURL != "" {
 			member.ClientURLs = []string{m.ClientURL}
 		}
 		if known {

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"net"
+	"strings"
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask"
@@ -55,7 +56,7 @@ func (s *Server) listenEtcd(ctx context.Context, write func(context.Context, []c
 		cfg.MaxRequestBytes = etcd.DefaultMaxRequestBytes
 	}
 	s.etcd.port, err = etcd.Listen(etcd.Config{
-		Network: s.cfg.Host.Network, Addr: cfg.Bind, TLS: s.clientTLS.config(s.cpu.Pace), MaxConns: s.cfg.MaxClients, ProgressInterval: cfg.ProgressInterval,
+		Network: s.cfg.Host.Network, Addr: cfg.Bind, TLS: s.portTLS(), MaxConns: s.cfg.MaxClients, ProgressInterval: cfg.ProgressInterval,
 		MaxRequestBytes: min(cfg.MaxRequestBytes, s.cfg.Engine.MaxValueBytes-recordRoom), MaxTxnOps: cfg.MaxTxnOps,
 		Dispatcher: s.dispatcher, History: s.etcd.history, Cluster: &etcdCluster{server: s}, Local: resp.Local, MayWatch: s.mayWatch, Logger: s.log,
 	})
@@ -163,6 +164,9 @@ func (c *etcdCluster) Members(context.Context) []etcd.Member {
 	var members []etcd.Member
 	for _, n := range c.server.node.Load().ClusterStatus(ctx).Nodes {
 		m := etcd.Member{ID: n.RaftID, Name: n.ID, PeerURL: "tcp://" + n.PeerAddr, ClientURL: n.EtcdURL, Learner: n.Role == cluster.RoleNonVoter}
+		if addr, secure := strings.CutPrefix(n.EtcdURL, "https://"); secure && n.Vitals != nil && n.Vitals.ServesPlain() {
+			m.PlainURL = "http://" + addr
+		}
 		for _, before := range c.members {
 			if before.ID == m.ID && n.Role == cluster.RoleUnreachable {
 				m = before

@@ -233,7 +233,7 @@ func (s *Server) awaitHealing(ctx context.Context, damage error) (_ datadir.Heal
 	s.serve("peer", peer.Serve)
 
 	probes, err := http.New(http.Config{
-		Network: s.cfg.Host.Network, Addr: s.cfg.HTTP.Bind, TLS: certificateOptional(s.clientTLS.config(s.cpu.Pace)),
+		Network: s.httpNetwork(), Addr: s.cfg.HTTP.Bind,
 		Trusted:  localOrCertified, // the users cannot be read
 		Live:     func(context.Context) error { return nil },
 		Ready:    func(context.Context) error { return errors.New(p.State().String()) },

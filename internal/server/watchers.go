@@ -27,6 +27,7 @@ func (s *Server) mayWatch(r *nethttp.Request) bool {
 	client.Quick = true
 	client.Look()
 	if _, unauthenticated := client.Unauthenticated(); !unauthenticated {
+		client.NoteUse()
 		return true // "default" needs no password, and the node lets everybody in
 	}
 	name, password, given := r.BasicAuth()

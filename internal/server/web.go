@@ -19,7 +19,7 @@ func (s *Server) openRoutes() *web.Router {
 	}
 	cfg := web.Config{
 		Dispatcher: s.dispatcher, Local: resp.Local, MaxConns: s.cfg.MaxClients,
-		NeedCertificate: s.cfg.ClientTLS.CA != "", Open: s.cfg.HTTPAPI == "open", Names: s.hostNames,
+		NeedCertificate: s.cfg.needsCertificates(), Open: s.cfg.HTTPAPI == "open", Names: s.hostNames,
 	}
 	for _, addr := range network.AddrsOf(s.resp.Addr()) {
 		if tcp, ok := addr.(*net.TCPAddr); ok {

@@ -80,6 +80,7 @@ func (v *Request) admit() *refusal {
 			Addr: from, Port: "HTTP", Local: who.local, Certified: who.certified,
 			Closing: c.waits.Done(), Disconnect: c.disconnect, Changed: func() { c.changed = true },
 		})
+		c.client.NoteCertificate(who.certified)
 	}
 	v.Client = c.client
 	v.Client.Quick = !strings.HasPrefix(r.URL.Path, "/v1/") // the console must show the trouble, not wait

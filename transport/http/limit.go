@@ -60,7 +60,7 @@ func (c *crowd) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	c.logins.AwaitRoom(c.open, c.pending)
-	if oldest := c.enter(conn, fdlimit.Left(conn) < fdlimit.Reserve()/2); oldest != nil {
+	if oldest := c.enter(socket(conn), fdlimit.Left(conn) < fdlimit.Reserve()/2); oldest != nil {
 		_ = oldest.Close() // net/http notices that the connection is closed
 	}
 	return conn, nil

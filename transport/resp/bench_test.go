@@ -63,7 +63,7 @@ func BenchmarkSession(b *testing.B) {
 			}
 			defer null.Close()
 			srv := newServer(cfg, dispatch.New(cfg.forDispatcher(), dispatch.Adapt(backend)), nil)
-			c := newSession(srv, discardConn{farAway{}, null}, 1, false)
+			c := newSession(srv, discardConn{farAway{}, null}, 1, redisPort)
 			input := pipelineOf(name)
 			b.ReportAllocs()
 			b.SetBytes(int64(len(input) / pipelineDepth))

@@ -115,7 +115,7 @@ func TestClientThatIsClosedGetsNoEarlyUnknown(t *testing.T) {
 	srv := start(t, Config{}, fake)
 	near, far := net.Pipe()
 	defer near.Close()
-	srv.accept(slowClose{far}, false)
+	srv.accept(slowClose{far}, redisPort)
 	go func() { _, _ = near.Write([]byte(encode("SET", "k", "v"))) }() // after an error, nothing runs
 	<-running
 	replies := make(chan []byte)

@@ -224,7 +224,7 @@ func TestUnauthenticatedClientMustLogInSoon(t *testing.T) {
 func TestPortTellsWhoIsOnThisMachine(t *testing.T) {
 	srv := start(t, Config{LocalOnly: true}, newWithUsers(""))
 	dial(t, srv).ask("PING", "+PONG\r\n")
-	remote := newSession(srv, farAway{}, 0, false)
+	remote := newSession(srv, farAway{}, 0, redisPort)
 	defer remote.client.Close()
 	if _, unauthenticated := remote.client.Unauthenticated(); !unauthenticated {
 		t.Error("a client on another machine gets in")
@@ -347,7 +347,7 @@ func FuzzUnauthenticatedClient(f *testing.F) {
 			return
 		}
 		near, far := net.Pipe()
-		c := newSession(srv, near, 1, false)
+		c := newSession(srv, near, 1, redisPort)
 		var ends sync.WaitGroup
 		ends.Go(c.run)
 		ends.Go(func() { _, _ = io.Copy(io.Discard, far) }) // until either side closes the connection

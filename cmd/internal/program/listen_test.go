@@ -70,19 +70,22 @@ func TestEachAddressOfAPortNeedsTLSAndThePassword(t *testing.T) {
 
 func TestListsOfAddressesAreReadOrRefused(t *testing.T) {
 	for setting, want := range map[string]string{
-		"resp-addr: [127.0.0.1, '[::1]:1']":              "127.0.0.1:7379,[::1]:1",
-		"http-addr: 127.0.0.1 ::1":                       "127.0.0.1:8379,[::1]:8379",
-		"resp-addr: 127.0.0.1:1, :2":                     "127.0.0.1:1,127.0.0.1:2",
-		"plain-addr: /a b,c":                             "unix:///a b,c",
-		"plain-addr: [/a, '127.0.0.1:1']":                "needs --tls-cert",
-		"plain-addr: unix:///a,unix:///b":                "at most one Unix socket",
-		"etcd-addr: 127.0.0.1:1,10.0.0.1:1":              "10.0.0.1:1: a node without a secret",
-		"resp-addr: 127.0.0.1,0.0.0.0":                   "means all addresses",
-		"resp-addr: 127.0.0.1 -127.0.0.2":                "cannot be optional",
-		"resp-addr: []":                                  "must be host:port",
-		"resp-addr: ','":                                 "must be host:port",
-		"peer-addr: 127.0.0.1,127.0.0.2":                 "takes one address",
-		"resp-addr: " + strings.Repeat("127.0.0.1,", 17): "at most 16",
+		"resp-addr: [127.0.0.1, '[::1]:1']":                               "127.0.0.1:7379,[::1]:1",
+		"http-addr: 127.0.0.1 ::1":                                        "127.0.0.1:8379,[::1]:8379",
+		"resp-addr: 127.0.0.1:1, :2":                                      "127.0.0.1:1,127.0.0.1:2",
+		"plain-addr: /a b,c":                                              "unix:///a b,c",
+		"tls-optional: true":                                              "needs --tls-cert",
+		"{tls-cert: c, tls-key: k, mtls-optional: true}":                  "needs --tls-client-ca",
+		"{tls-cert: c, tls-key: k, tls-client-ca: a, tls-optional: true}": "add --mtls-optional",
+		"plain-addr: [/a, '127.0.0.1:1']":                                 "needs --tls-cert",
+		"plain-addr: unix:///a,unix:///b":                                 "at most one Unix socket",
+		"etcd-addr: 127.0.0.1:1,10.0.0.1:1":                               "10.0.0.1:1: a node without a secret",
+		"resp-addr: 127.0.0.1,0.0.0.0":                                    "means all addresses",
+		"resp-addr: 127.0.0.1 -127.0.0.2":                                 "cannot be optional",
+		"resp-addr: []":                                                   "must be host:port",
+		"resp-addr: ','":                                                  "must be host:port",
+		"peer-addr: 127.0.0.1,127.0.0.2":                                  "takes one address",
+		"resp-addr: " + strings.Repeat("127.0.0.1,", 17):                  "at most 16",
 	} {
 		_, stdout, stderr := raftcask(t, "", "serve", "--check", "--data", t.TempDir(), "--config", fileWith(t, setting))
 		if !strings.Contains(stdout+stderr, want) {

@@ -20,7 +20,7 @@ var topics = []struct{ title, pattern string }{
 	{"Node", `^(config|id|data|stop-timeout)$`},
 	{"Addresses", `-(addr|advertise)$`},
 	{"Cluster", `^(bootstrap-|join|non-voter|voters|replace-|manual-repair|max-level|read-lease|zone)`},
-	{"Security", `^(secret|password|reset-|insecure|http-api|tls-|peer-)`},
+	{"Security", `^(secret|password|reset-|insecure|http-api|m?tls-|peer-)`},
 	{"Clients and scripts", `^(max-|client-|script-|redis-mode|single-redis|leader-wait|idle-timeout|redeliver|sentinel-)`},
 	{"etcd's API", `^etcd-`},
 	{"Storage", `-bytes$`},

@@ -58,6 +58,10 @@ type Vitals struct {
 	NoPassword bool `json:"no_password,omitempty"`
 	// SentinelAddr is where clients reach the Sentinel port, if the node has one.
 	SentinelAddr string `json:"sentinel_addr,omitempty"`
+	// PlainAddr is where other machines reach --plain-addr, if they do.
+	PlainAddr string `json:"plain_addr,omitempty"`
+	// Lacking has an entry for each change of security that is under way, even without clients.
+	Lacking []Lacking `json:"lacking,omitempty"`
 
 	Certificates []Certificate `json:"certificates,omitempty"`
 	// CertificateFlaws say what others would refuse in the certificates, apart from their dates.

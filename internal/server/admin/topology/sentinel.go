@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/netip"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -38,7 +40,7 @@ func (s *Finder) Sentinel(ctx context.Context, call command.Call) command.Reply 
 		}
 		return errNoMaster
 	}
-	nodes, ok := s.Nodes(ctx)
+	nodes, ok := s.sentinelNodes(ctx)
 	if len(nodes) == 0 || !nodes[0].Leads { // no leader was ever known
 		if sub == "masters" {
 			return command.Array()
@@ -65,6 +67,20 @@ func (s *Finder) Sentinel(ctx context.Context, call command.Call) command.Reply 
 		return describeSentinels(others)
 	}
 	return describeReplicas(master, nodes[1:], ok)
+}
+
+// sentinelNodes is Nodes for SENTINEL. Some libraries check that the master really leads, so a
+// client of --plain-addr is sent to the leader's. But one that has come through a Unix socket or
+// through loopback, as from a sidecar, may reach no other node.
+func (s *Finder) sentinelNodes(ctx context.Context) (list []Node, ok bool) {
+	addr := dispatch.PlainAddr(ctx)
+	if addr == "" || addr == s.Own.PlainAddr {
+		return s.Nodes(ctx)
+	}
+	if at, err := netip.ParseAddrPort(addr); err != nil || at.Addr().IsLoopback() || s.Own.PlainAddr == "" {
+		return s.alone(ctx)
+	}
+	return s.Nodes(ctx)
 }
 
 func quorum(nodes []Node, ok bool) command.Reply {

@@ -64,7 +64,15 @@ func (s *Finder) Announce(ctx context.Context, toRedis, toSentinel func(channel,
 func (s *Finder) watch(leader, addr string, before *watched) *watched {
 	w := &watched{leader: leader, master: Node{Alive: true}}
 	w.master.Host, w.master.Port = SplitAddr(addr)
-	if s.SentinelAddr == "" {
+	// If this node takes both kinds of clients, so do the events. They then suit the leader's port.
+	ofLeader := s.portsOf(hexID(leader))
+	withTLS := s.Own.RefusesPlain || (!s.Own.RefusesTLS && ofLeader.RefusesPlain)
+	if ofLeader.refuses(withTLS) {
+		if nodes := s.usable(s.members(leader, true), withTLS); len(nodes) > 0 {
+			w.master.Host, w.master.Port = nodes[0].Host, nodes[0].Port
+		}
+	}
+	if s.Own.SentinelAddr == "" {
 		return w
 	}
 	if before != nil && before.leader == leader {
@@ -72,8 +80,8 @@ func (s *Finder) watch(leader, addr string, before *watched) *watched {
 	} else {
 		w.epoch = s.term()
 	}
-	nodes := s.members(leader, true)
-	w.sentinels = s.otherSentinelPorts(nodes)
+	nodes := s.usable(s.members(leader, true), withTLS)
+	w.sentinels = s.otherSentinelPorts(nodes, withTLS)
 	w.replicas = slices.DeleteFunc(nodes, func(p Node) bool { return p.Leads })
 	return w
 }

@@ -8,49 +8,25 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/describe"
 	"github.com/raftcask/raftcask/internal/dispatch"
 )
 
-// NoteSentinels learns the Sentinel ports of the members from their reports. A node that does not
-// answer keeps its last address, as a Sentinel that is down stays in the list of the others.
-func (s *Finder) NoteSentinels(status *cluster.ClusterStatus) {
-	addrs := map[string]string{}
-	for i := range status.Nodes {
-		st := &status.Nodes[i]
-		id := hexID(st.RaftID)
-		if st.Vitals != nil {
-			addrs[id] = st.Vitals.SentinelAddr
-		} else {
-			addrs[id] = s.sentinelAddr(id)
-		}
-	}
-	s.sentinelAddrs.Store(&addrs)
-}
-
-func (s *Finder) sentinelAddr(id string) string {
-	if addrs := s.sentinelAddrs.Load(); addrs != nil {
-		return (*addrs)[id]
-	}
-	return ""
-}
-
 // otherSentinels returns the other nodes as Sentinels, on the kind of port that the client uses.
 func (s *Finder) otherSentinels(ctx context.Context, nodes []Node) []Node {
 	if dispatch.AtSentinel(ctx) {
-		return s.otherSentinelPorts(nodes)
+		return s.otherSentinelPorts(nodes, dispatch.UsesTLS(ctx))
 	}
 	self := hexID(s.Node.ID())
 	return slices.DeleteFunc(slices.Clone(nodes), func(p Node) bool { return p.ID == self })
 }
 
-func (s *Finder) otherSentinelPorts(nodes []Node) (others []Node) {
+func (s *Finder) otherSentinelPorts(nodes []Node, withTLS bool) (others []Node) {
 	self := hexID(s.Node.ID())
 	for _, p := range nodes {
-		if addr := s.sentinelAddr(p.ID); addr != "" && p.ID != self {
-			p.Host, p.Port = SplitAddr(addr)
+		if ports := s.portsOf(p.ID); ports.SentinelAddr != "" && p.ID != self && !ports.refuses(withTLS) {
+			p.Host, p.Port = SplitAddr(ports.SentinelAddr)
 			others = append(others, p)
 		}
 	}
@@ -67,7 +43,7 @@ func (s *Finder) SentinelInfo(args [][]byte, sections []describe.Section) comman
 	sections = slices.DeleteFunc(sections, func(section describe.Section) bool {
 		return !slices.Contains([]string{"Server", "Clients", "Stats", "CPU"}, section.Title)
 	})
-	_, port := SplitAddr(s.SentinelAddr)
+	_, port := SplitAddr(s.Own.SentinelAddr)
 	own := map[string]string{"redis_mode": "sentinel", "run_id": hexID(s.Node.ID()), "tcp_port": strconv.Itoa(port)}
 	for _, section := range sections {
 		for i, line := range section.Lines {

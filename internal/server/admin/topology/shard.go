@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/dispatch"
 )
 
 // Cluster answers CLUSTER. The nodes are one shard with all slots, the leader is its master, and
@@ -19,15 +20,23 @@ func (s *Finder) Cluster(ctx context.Context, call command.Call) command.Reply {
 	case "keyslot":
 		return command.Int(int64(command.KeySlot(call.Args[2])))
 	case "info":
-		nodes, ok := s.Nodes(ctx)
+		nodes, ok := s.shardNodes(ctx)
 		return s.clusterInfo(nodes, ok)
 	default:
-		nodes, ok := s.Nodes(ctx)
+		nodes, ok := s.shardNodes(ctx)
 		if !ok {
 			return command.NoLeader() // clients then ask another node
 		}
 		return s.describeShard(sub, nodes, call.Args)
 	}
+}
+
+// shardNodes is Nodes for CLUSTER. To a client of --plain-addr, each node is a cluster of its own.
+func (s *Finder) shardNodes(ctx context.Context) (list []Node, ok bool) {
+	if dispatch.PlainAddr(ctx) != "" {
+		return s.alone(ctx)
+	}
+	return s.Nodes(ctx)
 }
 
 func (s *Finder) describeShard(sub string, nodes []Node, args [][]byte) command.Reply {

@@ -1,6 +1,6 @@
 // Package topology tells clients where the nodes are, and which one leads. Finder.Nodes has the
 // facts. CLUSTER (shard.go) and SENTINEL (sentinel.go) show them as these two kinds of client
-// expect.
+// expect. ports.go chooses the addresses that a client can use.
 package topology
 
 import (
@@ -33,12 +33,12 @@ type Finder struct {
 	GroupID  uint32
 	PeerAddr string // of this node, as advertised
 
-	MasterName   string       // under which clients of Sentinel ask for the leader
-	SentinelAddr string       // of this node's Sentinel port, as advertised; empty if it has none
-	Log          *slog.Logger // must limit its lines, because any client can cause one
+	MasterName string       // under which clients of Sentinel ask for the leader
+	Own        Ports        // of this node
+	Log        *slog.Logger // must limit its lines, because any client can cause one
 
-	sentinelAddrs atomic.Pointer[map[string]string] // by Node.ID; see NoteSentinels
-	watched       atomic.Pointer[watched]           // nil until Announce has seen a leader
+	ports   atomic.Pointer[map[string]Ports] // by Node.ID; see NotePorts
+	watched atomic.Pointer[watched]          // nil until Announce has seen a leader
 }
 
 // Node is a node as clients of Redis Cluster and Sentinel see it.
@@ -51,32 +51,27 @@ type Node struct {
 	Alive    bool
 }
 
-// Nodes lists the members, the leader first. If ok is false, nobody leads, and the first member is
-// the last known leader, if there was one.
-//
-// A client that came through --plain-addr sees only this node, because the addresses of the others
-// require TLS.
+// Nodes lists the members that the client can use, the leader first. If ok is false, nobody leads,
+// and the first member is the last known leader, if there was one.
 func (s *Finder) Nodes(ctx context.Context) (list []Node, ok bool) {
-	leader := wait.Shared(ctx, "leader", func() string {
-		id, _, _ := s.findLeader(ctx)
-		return id
-	})
+	leader := s.sharedLeader(ctx)
 	ok = leader != ""
-	if addr := dispatch.PlainAddr(ctx); addr != "" {
-		host, port := SplitAddr(addr)
-		_, peerPort := SplitAddr(s.PeerAddr)
-		return []Node{{
-			ID: hexID(s.Node.ID()), Host: host, Port: port, PeerPort: peerPort, Leads: true, Alive: ok,
-		}}, ok
-	}
 	if !ok {
 		leader, _, _, _ = s.Node.Group().Leader()
 	}
 	if w := s.watched.Load(); w != nil && leader == "" && dispatch.AtSentinel(ctx) {
 		leader = w.leader // a Sentinel goes on describing a master that is down
 	}
-	list = s.members(leader, ok)
+	list = s.usable(s.members(leader, ok), dispatch.UsesTLS(ctx))
 	return list, ok && len(list) > 0 && list[0].Leads
+}
+
+// sharedLeader returns the id of the leader, or "". The commands of a pipeline share the search.
+func (s *Finder) sharedLeader(ctx context.Context) string {
+	return wait.Shared(ctx, "leader", func() string {
+		id, _, _ := s.findLeader(ctx)
+		return id
+	})
 }
 
 // members is Nodes for a given leader. It asks no other node.
@@ -141,13 +136,14 @@ func (s *Finder) confirms(ctx context.Context, leader string) bool {
 	return err == nil && follows()
 }
 
-// LeaderElsewhere returns the client address of the leader, if another node leads and serves.
+// LeaderElsewhere returns the client address of the leader, if another node leads, and would serve
+// this client there.
 func (s *Finder) LeaderElsewhere(ctx context.Context) (addr string, elsewhere bool) {
 	if s.Node.Group().IsLeader() {
 		return "", false
 	}
 	id, addr, ok := s.findLeader(ctx)
-	return addr, ok && id != s.Node.ID()
+	return addr, ok && id != s.Node.ID() && !s.portsOf(hexID(id)).refuses(dispatch.UsesTLS(ctx))
 }
 
 // SplitAddr splits a valid address. For an empty one, it returns "" and 0.
