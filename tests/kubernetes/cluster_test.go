@@ -83,6 +83,36 @@ func TestPlainManifestsStartACluster(t *testing.T) {
 	wantText(t, string(metrics), fmt.Sprintf("\ngo_gc_gomemlimit_bytes %g\n", limit*3/4))
 }
 
+// The steps are those of docs/hardening.md.
+func TestRunningClusterGetsTLSAndFailsNoWrite(t *testing.T) {
+	certificate, secure := newCertificate(t)
+	k := newKubelet(t, map[string]map[string][]byte{"raftcask": newSecret(), "raftcask-tls": certificate})
+	k.apply(install(t, "raftcask", "{}"))
+	runInit := func(want string) { wantText(t, k.job("init", k.release.job.Spec.Template.Spec), want) }
+	runInit("founded cluster")
+	k.awaitReady(0, 1, 2)
+	upgrade := func(w *writers, values string) {
+		w.during(func() {
+			k.apply(install(t, "raftcask", values))
+			runInit("exists; nothing was changed") // a hook's job meets the old pods
+			for _, i := range []int{2, 1, 0} {
+				k.delete(i)
+				k.start(i)
+				k.awaitReady(i)
+			}
+		})
+		w.check()
+	}
+	upgrade(&writers{t: t, sdk: connect(k, nil), acknowledged: map[string]string{}}, "tls: {secretName: raftcask-tls, optional: true}")
+	eventually(t, func() error {
+		if said, _ := k.exec(0, "doctor"); !strings.Contains(strings.Join(strings.Fields(said), " "), "(Redis port, connected)") {
+			return fmt.Errorf("doctor does not name the client: %s", said)
+		}
+		return nil
+	})
+	upgrade(&writers{t: t, sdk: connect(k, secure), acknowledged: map[string]string{}}, "tls: {secretName: raftcask-tls, optional: false}")
+}
+
 // TestLifeOfACluster takes the steps that docs/kubernetes.md has for manifests without hooks, with
 // TLS. Each step must keep every write that was acknowledged before it.
 func TestLifeOfACluster(t *testing.T) {

@@ -17,6 +17,8 @@ secretName: ""
 tls:
   # An existing Secret with the keys tls.crt, tls.key and ca.crt. Clients must then use TLS.
   secretName: ""
+  # Serve clients without TLS too, while TLS is added to a running cluster. See docs/hardening.md.
+  optional: false
 
 sentinel:
   # Answer as Redis Sentinels on port 26379.

@@ -89,10 +89,16 @@ func TestProceduresOfTheManualWorkUnderSystemd(t *testing.T) {
 	certificate = "cd /shared; export OPENSSL_CONF=/dev/null\n" + strings.Replace(certificate, "-addext", "-addext basicConstraints=critical,CA:TRUE -addext", 1)
 	first.must(certificate)
 	for _, m := range nodes {
-		m.must("install -m 600 /shared/tls.{crt,key} /etc/raftcask/")
-		m.set(page("tls-cert:"))
-		m.must(block(t, "configuration.md", "--check") + "systemctl restart raftcask")
+		m.must("cd /shared\n" + block(t, "hardening.md", "cat >> /etc/raftcask/raftcask.yaml"))
+		m.await("raftcask health")
+		m.prints("raftcask get state --timeout 1m", "in the bucket")
+	}
+	for _, m := range nodes {
 		m.env = append(m.env, "export RAFTCASK_TLS_CA=/shared/ca.crt")
+	}
+	first.await("(raftcask doctor || true) | grep -e --tls-optional")
+	for _, m := range nodes {
+		m.must(block(t, "configuration.md", "--check") + block(t, "hardening.md", "sed -i"))
 		m.await("raftcask health --config " + settings)
 	}
 	serve(nodes, "in the bucket")

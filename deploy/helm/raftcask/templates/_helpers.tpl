@@ -99,7 +99,8 @@ terminationMessagePolicy: FallbackToLogsOnError
 env:
   - name: RAFTCASK_PASSWORD_FILE
     value: /etc/raftcask/password
-  {{- if .Values.tls.secretName }}
+  {{- /* While TLS is optional, some nodes may still lack it. */}}
+  {{- if and .Values.tls.secretName (not .Values.tls.optional) }}
   - name: RAFTCASK_TLS_CA
     value: /etc/raftcask/ca.crt
   {{- end }}

@@ -24,7 +24,7 @@ spec:
       basicAuth:
         username: {name: {{ $login | default (print $name "-monitoring") | quote }}, key: username}
         password: {name: {{ $login | default .Values.secretName | default $name | quote }}, key: password}
-      {{- with .Values.tls.secretName }}
+      {{- with and (not .Values.tls.optional) .Values.tls.secretName }}
       scheme: https
       tlsConfig:
         serverName: {{ $name }}.{{ $.Release.Namespace }}.svc.{{ $.Values.clusterDomain }}

@@ -70,6 +70,10 @@ spec:
       containers:
         - name: raftcask
           {{- include "raftcask.container" . | nindent 10 }}
+            {{- if and .Values.tls.secretName .Values.tls.optional }}
+            - name: RAFTCASK_TLS_CA # for kubectl exec
+              value: /etc/raftcask/ca.crt
+            {{- end }}
             - name: POD_NAME
               valueFrom:
                 fieldRef:
@@ -124,6 +128,9 @@ spec:
             {{- if .Values.tls.secretName }}
             - --tls-cert=/etc/raftcask/tls.crt
             - --tls-key=/etc/raftcask/tls.key
+            {{- if .Values.tls.optional }}
+            - --tls-optional
+            {{- end }}
             {{- end }}
             {{- range $flag, $value := .Values.settings }}
             - {{ printf "--%s=%s" $flag (ternary $value (toJson $value) (kindIs "string" $value)) | quote }}
