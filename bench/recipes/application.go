@@ -2,6 +2,8 @@ package main
 
 import (
 	"fmt"
+	"os"
+	"strings"
 	"sync"
 	"time"
 
@@ -25,6 +27,7 @@ type application struct {
 	recipe  recipe
 	role    role
 	name    string
+	log     string // the file with its standard error
 	process *rig.Process
 	pauses  map[string]time.Duration // the longest for each fault
 
@@ -58,6 +61,25 @@ func (a *application) checkSuccess(after time.Time) error {
 		return fmt.Errorf("%s has been stuck for %.0f s", a.name, time.Since(a.last).Seconds())
 	}
 	return nil
+}
+
+// failures returns the lines in which the application has reported a request that failed.
+func (a *application) failures() (lines []string, _ error) {
+	text, err := os.ReadFile(a.log)
+	for line := range strings.Lines(string(text)) {
+		if strings.Contains(line, "failed request: ") {
+			lines = append(lines, line)
+		}
+	}
+	return lines, err
+}
+
+func (a *application) checkNoFailure() error {
+	lines, err := a.failures()
+	if len(lines) > 0 {
+		return fmt.Errorf("%s: %s", a.name, lines[0])
+	}
+	return err
 }
 
 // takePause returns the longest pause that has ended since the last call.

@@ -2,12 +2,14 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -41,16 +43,27 @@ type drill struct {
 
 	network      *netns.Network
 	cluster      *testbed.Cluster
-	processes    []*rig.Process // all but the nodes
-	applications []*application
+	applications []*application // those that run
+}
+
+// generation is the clients of all recipes in one form: with TLS, or without.
+type generation struct {
+	secure  bool
+	printed map[string]code
+	dir     string // has the programs and the logs
+	env     []string
+
+	processes     []*rig.Process
+	stopPublisher func()
 }
 
 func (d *drill) run(ctx context.Context) error {
-	printed, err := readRecipes(d.manual)
+	plain, err := d.newGeneration(ctx, false)
 	if err != nil {
 		return err
 	}
-	if err := makePrograms(ctx, d.dir, printed); err != nil {
+	secure, err := d.newGeneration(ctx, true)
+	if err != nil {
 		return err
 	}
 	d.network, err = netns.New(0)
@@ -65,22 +78,59 @@ func (d *drill) run(ctx context.Context) error {
 		return err
 	}
 	defer d.cluster.Close()
-	stopPublisher, err := d.startPublisher(ctx)
-	if err != nil {
+	defer plain.stop()
+	defer secure.stop()
+	if err := d.administer(ctx, "ACL", "SETUSER", checklist.User, "+etcd"); err != nil {
 		return err
 	}
-	defer stopPublisher()
-	defer d.killProcesses()
-	if err := d.startClients(ctx, printed); err != nil {
-		return fmt.Errorf("start the clients: %w", err)
+	if err := d.addTLS(ctx, plain, secure); err != nil {
+		return err
 	}
-	return d.injectFaults(ctx)
+	if err := d.injectFaults(ctx); err != nil {
+		return err
+	}
+	return d.changeAuthority(ctx, secure)
+}
+
+func (d *drill) newGeneration(ctx context.Context, secure bool) (*generation, error) {
+	printed, err := readRecipes(d.manual, secure)
+	if err != nil {
+		return nil, err
+	}
+	g := &generation{secure: secure, printed: printed, dir: filepath.Join(d.dir, "plain"), stopPublisher: func() {}}
+	if secure {
+		g.dir = filepath.Join(d.dir, "tls")
+	}
+	if err := os.Mkdir(g.dir, 0o700); err != nil {
+		return nil, err
+	}
+	return g, makePrograms(ctx, g.dir, printed)
+}
+
+// ports returns those of the generation's HAProxy, for Redis and for Consul. Both generations run
+// side by side for a while.
+func (g *generation) ports() (redis, consul string) {
+	if g.secure {
+		return "7379", "8500"
+	}
+	return "6379", "8400"
+}
+
+func (g *generation) stop() {
+	g.stopPublisher()
+	for _, p := range g.processes {
+		_ = p.Kill() // it is a child of this process
+	}
 }
 
 // startPublisher feeds all subscribers, so that their pauses do not include those of their writers.
-func (d *drill) startPublisher(ctx context.Context) (stop func(), err error) {
+func (d *drill) startPublisher(ctx context.Context, g *generation) (stop func(), err error) {
+	var secure *tls.Config
+	if g.secure {
+		secure = d.cluster.Files().TLS()
+	}
 	db, err := client.New(client.Options{
-		Addrs: d.cluster.Addrs(), Username: checklist.User, Password: checklist.Password, TLS: d.cluster.Files().TLS(),
+		Addrs: d.cluster.Addrs(), Username: checklist.User, Password: checklist.Password, TLS: secure,
 		Dialer: func(ctx context.Context, _, addr string) (net.Conn, error) {
 			return d.network.Dial(ctx, applicationHost, addr)
 		},
@@ -96,29 +146,35 @@ func (d *drill) startPublisher(ctx context.Context) (stop func(), err error) {
 			time.Sleep(pace)
 		}
 	})
-	return func() {
+	return sync.OnceFunc(func() {
 		cancel()
 		running.Wait()
 		_ = db.Close() // no request is left
-	}, nil
+	}), nil
 }
 
 // startClients returns when each client has succeeded.
-func (d *drill) startClients(ctx context.Context, printed map[string]code) error {
-	err := errors.Join(
-		d.administer(ctx, "ACL", "SETUSER", checklist.User, "+etcd"),
-		d.startHAProxy("haproxy", balancerHost, strings.ReplaceAll(printed["haproxy"].TLS, "10.0.0.10", balancerHost.IP())),
-		d.startHAProxy("consul", applicationHost, printed["consul"].TLS))
+func (d *drill) startClients(ctx context.Context, g *generation) error {
+	stop, err := d.startPublisher(ctx, g)
 	if err != nil {
 		return err
 	}
-	env := d.environment(printed["consul"].Usage)
+	g.stopPublisher, g.env = stop, d.environment(g)
+	redis, consul := g.ports()
+	addresses := strings.NewReplacer("10.0.0.10:7379", balancerHost.Addr(redis), ":8500", ":"+consul)
+	err = errors.Join(
+		d.startHAProxy(g, "haproxy", balancerHost, addresses.Replace(g.printed["haproxy"].Setup)),
+		d.startHAProxy(g, "consul", applicationHost, addresses.Replace(g.printed["consul"].Setup)))
+	if err != nil {
+		return err
+	}
 	for _, r := range recipes {
-		for i := range copies {
-			err := errors.Join(d.startApplication(r, writer, i, env), d.startApplication(r, listener, i, env))
+		for i := range 2 * copies {
+			a, err := d.startApplication(g, r, []role{writer, listener}[i%2], i/2)
 			if err != nil {
 				return err
 			}
+			d.applications = append(d.applications, a)
 		}
 		if err := d.awaitClients(ctx, 0); err != nil {
 			return err
@@ -130,14 +186,24 @@ func (d *drill) startClients(ctx context.Context, printed map[string]code) error
 	return nil
 }
 
+// stopClients returns an error if one of them has ended by itself.
+func (d *drill) stopClients(g *generation) (err error) {
+	d.applications = slices.DeleteFunc(d.applications, func(a *application) bool {
+		err = errors.Join(err, a.checkSuccess(time.Time{}))
+		return slices.Contains(g.processes, a.process)
+	})
+	g.stop()
+	return err
+}
+
 func (d *drill) administer(ctx context.Context, args ...string) error {
 	leader := d.cluster.Leader
 	_, err := leader.Admin(leader.RespAddr).Do(ctx, args...)
 	return err
 }
 
-func (d *drill) startHAProxy(name string, h netns.Host, config string) error {
-	path := filepath.Join(d.dir, name+".cfg")
+func (d *drill) startHAProxy(g *generation, name string, h netns.Host, config string) error {
+	path := filepath.Join(g.dir, name+".cfg")
 	if err := os.WriteFile(path, []byte(config), 0o600); err != nil {
 		return err
 	}
@@ -145,44 +211,51 @@ func (d *drill) startHAProxy(name string, h netns.Host, config string) error {
 	if err != nil {
 		return err
 	}
-	d.processes = append(d.processes, p)
+	g.processes = append(g.processes, p)
 	return nil
 }
 
 // environment inherits only what finds the programs, because the libraries read variables such as
 // HTTPS_PROXY.
-func (d *drill) environment(forConsul string) []string {
+func (d *drill) environment(g *generation) []string {
 	files := d.cluster.Files()
-	env := []string{"BALANCER=" + balancerHost.Addr("7379")}
+	redis, consul := g.ports()
+	env := []string{"BALANCER=" + balancerHost.Addr(redis), "CONSUL_HTTP_ADDR=127.0.0.1:" + consul}
 	for _, name := range []string{"PATH", "HOME", "XDG_CACHE_HOME"} {
 		env = append(env, name+"="+os.Getenv(name))
 	}
 	for _, prefix := range []string{"REDIS", "ETCD"} {
-		env = append(env, prefix+"_USER="+checklist.User, prefix+"_PASSWORD="+checklist.Password, prefix+"_CA="+files.CA)
+		env = append(env, prefix+"_USER="+checklist.User, prefix+"_PASSWORD="+checklist.Password)
+	}
+	forConsul := strings.Fields(g.printed["consul"].Usage)
+	if g.secure {
+		env = append(env, "REDIS_CA="+files.CA, "ETCD_CA="+files.CA)
+	} else {
+		forConsul = forConsul[:1] // the login
 	}
 	placeholders := strings.NewReplacer("PASSWORD", checklist.Password, "/etc/raftcask/ca.crt", files.CA, "raftcask.internal", files.TLS().ServerName)
-	for variable := range strings.FieldsSeq(forConsul) {
+	for _, variable := range forConsul {
 		env = append(env, placeholders.Replace(variable))
 	}
 	return env
 }
 
-func (d *drill) startApplication(r recipe, as role, index int, env []string) error {
+func (d *drill) startApplication(g *generation, r recipe, as role, index int) (*application, error) {
 	a := &application{recipe: r, role: as, name: fmt.Sprintf("%s-%s%d", r.name, as, index+1), pauses: map[string]time.Duration{}}
-	log, err := os.Create(filepath.Join(d.dir, a.name+".log"))
+	a.log = filepath.Join(g.dir, a.name+".log")
+	log, err := os.Create(a.log)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer func() { _ = log.Close() }() // only the child writes to it
-	cmd := d.network.Command(applicationHost, r.command(d.dir, as)...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = env, a, log
+	cmd := d.network.Command(applicationHost, r.command(g.dir, as)...)
+	cmd.Env, cmd.Stdout, cmd.Stderr = g.env, a, log
 	a.process, err = rig.Start(cmd)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	d.processes = append(d.processes, a.process)
-	d.applications = append(d.applications, a)
-	return nil
+	g.processes = append(g.processes, a.process)
+	return a, nil
 }
 
 // awaitClients lets a time pass, and then waits for a further success of each client.
@@ -194,10 +267,4 @@ func (d *drill) awaitClients(ctx context.Context, first time.Duration) error {
 		}
 		return err
 	})
-}
-
-func (d *drill) killProcesses() {
-	for _, p := range d.processes {
-		_ = p.Kill() // it is a child of this process
-	}
 }

@@ -1,12 +1,14 @@
 // Command recipes runs the client set-ups of the manual side by side, on the checklist's cluster,
-// while its nodes fail. It fails if a client does not write or listen for 15 s. It needs root.
+// while that gets TLS, while its nodes fail, and while it gets a new certificate authority. It
+// fails if a client does not write or listen for 15 s. It needs root.
 //
 //	make test-recipes                  # from the root of the repository
 //	make test-recipes RECIPES=-write   # also puts the pauses into docs/clients.md
 //
 // recipes.go lists the set-ups, and makes programs from them and the templates in testdata.
-// manual.go reads and writes the pages, drill.go starts everything, faults.go breaks the nodes, and
-// application.go measures the pauses. A failed run keeps its programs and logs.
+// manual.go reads and writes the pages, drill.go starts everything, hardening.go changes the TLS,
+// faults.go breaks the nodes, and application.go measures the pauses. A failed run keeps its
+// programs and logs.
 package main
 
 import (

@@ -28,8 +28,7 @@ type manual string
 
 // code has the blocks of a recipe's section.
 type code struct {
-	Plain string // the first block
-	TLS   string // the first block, with the second one in place of its marked line
+	Setup string // the first block; for TLS, with the second one in place of its marked line
 	Usage string // the third block, if any: a subscriber, or the variables for Consul's client
 }
 
@@ -47,7 +46,7 @@ func (m manual) section(page, heading string) (string, error) {
 	return section, nil
 }
 
-func (m manual) code(r recipe) (code, error) {
+func (m manual) code(r recipe, secure bool) (code, error) {
 	section, err := m.section(r.page, r.heading)
 	if err != nil {
 		return code{}, err
@@ -56,7 +55,10 @@ func (m manual) code(r recipe) (code, error) {
 	if len(blocks) < 2 || !markedLine.MatchString(blocks[0][1]) {
 		return code{}, fmt.Errorf(`%s: %q needs a line with the comment "without TLS", and a block that replaces it`, r.page, r.heading)
 	}
-	c := code{Plain: blocks[0][1], TLS: markedLine.ReplaceAllLiteralString(blocks[0][1], blocks[1][1])}
+	c := code{Setup: blocks[0][1]}
+	if secure {
+		c.Setup = markedLine.ReplaceAllLiteralString(c.Setup, blocks[1][1])
+	}
 	if len(blocks) > 2 {
 		c.Usage = blocks[2][1]
 	}

@@ -54,10 +54,10 @@ func (r recipe) command(dir string, as role) []string {
 }
 
 // readRecipes returns the code of all recipes, by their names.
-func readRecipes(m manual) (map[string]code, error) {
+func readRecipes(m manual, secure bool) (map[string]code, error) {
 	printed := map[string]code{}
 	for _, r := range recipes {
-		c, err := m.code(r)
+		c, err := m.code(r, secure)
 		if err != nil {
 			return nil, err
 		}

@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"syscall"
 
@@ -34,6 +36,7 @@ type Node struct {
 	peer, gossip string // the advertised addresses
 	command      []string
 	security     *security // nil on a bare cluster
+	withoutTLS   bool      // see SetTLS
 	wrapped      bool
 	pid          atomic.Int64 // for the goroutines of the proxies
 }
@@ -58,6 +61,12 @@ func (n *Node) Start() error {
 	n.Process = p
 	n.pid.Store(int64(p.PID()))
 	return nil
+}
+
+// SetTLS replaces the flags for TLS of a node of a secured cluster, for its next start.
+func (n *Node) SetTLS(flags []string) {
+	n.command = append(slices.DeleteFunc(n.command, func(arg string) bool { return strings.HasPrefix(arg, "--tls-") }), flags...)
+	n.withoutTLS = len(flags) == 0
 }
 
 // Addr returns EtcdAddr for etcd, and RespAddr for the other systems.
@@ -102,7 +111,7 @@ func (n *Node) wantFree() error {
 }
 
 func (n *Node) url(addr string) string {
-	if n.security != nil {
+	if n.security != nil && !n.withoutTLS {
 		return "https://" + addr
 	}
 	return "http://" + addr

@@ -2,6 +2,7 @@ package testbed
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"os"
@@ -56,7 +57,7 @@ func (n *Node) Endpoint() Endpoint {
 		return Endpoint{Addr: n.Addr(), machines: n.machines}
 	}
 	token, _ := n.security.token.Load().(string)
-	return Endpoint{Addr: n.Addr(), TLS: n.security.files.TLS(), User: checklist.User, Password: checklist.Password, token: token, machines: n.machines}
+	return Endpoint{Addr: n.Addr(), TLS: n.clientTLS(), User: checklist.User, Password: checklist.Password, token: token, machines: n.machines}
 }
 
 // Admin returns how the operator reaches one of the node's addresses.
@@ -64,7 +65,14 @@ func (n *Node) Admin(addr string) Endpoint {
 	if n.security == nil {
 		return Endpoint{Addr: addr, machines: n.machines}
 	}
-	return Endpoint{Addr: addr, TLS: n.security.files.TLS(), User: n.security.admin, Password: checklist.AdminPassword, machines: n.machines}
+	return Endpoint{Addr: addr, TLS: n.clientTLS(), User: n.security.admin, Password: checklist.AdminPassword, machines: n.machines}
+}
+
+func (n *Node) clientTLS() *tls.Config {
+	if n.withoutTLS {
+		return nil
+	}
+	return n.security.files.TLS()
 }
 
 func (s *security) etcdArgs(n *Node) []string {
