@@ -58,11 +58,10 @@ type Peer struct {
 // Member is a node of the cluster.
 type Member struct {
 	ID, Name, PeerURL string
-	ClientURL         string // empty if the node has no port for etcd's API
-	// PlainURL replaces ClientURL for clients without TLS. It is empty unless TLS is optional
-	// there.
-	PlainURL string
-	Learner  bool
+	// PlainURL is for clients without TLS, and SecureURL for those with it. Each is empty if the
+	// node does not serve such clients.
+	PlainURL, SecureURL string
+	Learner             bool
 }
 
 // number returns the number by which etcd's API knows a node or a cluster, or 0 for none.
@@ -94,10 +93,12 @@ func (c *call) memberList(*pb.MemberListRequest) (*pb.MemberListResponse, error)
 	out := &pb.MemberListResponse{Header: c.header(0)}
 	for _, m := range c.server.cfg.Cluster.Members(c.ctx) {
 		member := &pb.Member{ID: number(m.ID), Name: m.Name, IsLearner: m.Learner}
-		if m.PlainURL != "" && !c.conn.secure {
-			member.ClientURLs = []string{m.PlainURL}
-		} else if m.ClientURL != "" {
-			member.ClientURLs = []string{m.ClientURL}
+		url := m.PlainURL
+		if c.conn.secure {
+			url = m.SecureURL
+		}
+		if url != "" {
+			member.ClientURLs = []string{url}
 		}
 		if known {
 			member.PeerURLs = []string{m.PeerURL}

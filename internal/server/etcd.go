@@ -163,9 +163,12 @@ func (c *etcdCluster) Members(context.Context) []etcd.Member {
 	defer cancel()
 	var members []etcd.Member
 	for _, n := range c.server.node.Load().ClusterStatus(ctx).Nodes {
-		m := etcd.Member{ID: n.RaftID, Name: n.ID, PeerURL: "tcp://" + n.PeerAddr, ClientURL: n.EtcdURL, Learner: n.Role == cluster.RoleNonVoter}
-		if addr, secure := strings.CutPrefix(n.EtcdURL, "https://"); secure && n.Vitals != nil && n.Vitals.ServesPlain() {
-			m.PlainURL = "http://" + addr
+		m := etcd.Member{ID: n.RaftID, Name: n.ID, PeerURL: "tcp://" + n.PeerAddr, PlainURL: n.EtcdURL, Learner: n.Role == cluster.RoleNonVoter}
+		if addr, secure := strings.CutPrefix(n.EtcdURL, "https://"); secure {
+			m.PlainURL, m.SecureURL = "", n.EtcdURL
+			if n.Vitals != nil && n.Vitals.ServesPlain() {
+				m.PlainURL = "http://" + addr
+			}
 		}
 		for _, before := range c.members {
 			if before.ID == m.ID && n.Role == cluster.RoleUnreachable {

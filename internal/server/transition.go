@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 
+	"github.com/raftcask/raftcask/command/acl"
 	"github.com/raftcask/raftcask/internal/server/admin/topology"
 	"github.com/raftcask/raftcask/internal/sys/network"
 	"github.com/raftcask/raftcask/internal/sys/transition"
@@ -60,14 +61,14 @@ func advertisedPlain(list, resp string) string {
 
 // lackingClients lists the clients that the end of a change of security would lock out. Once the
 // cluster has further users, its operator is probably about to give default a password.
-func (s *Server) lackingClients(defaultIsOpen bool) (lists []vitals.Lacking) {
+func (s *Server) lackingClients(users *acl.Users) (lists []vitals.Lacking) {
 	if s.cfg.optional.TLS {
 		lists = append(lists, s.transition.Lacking(vitals.LacksTLS))
 	}
 	if s.cfg.optional.Certificate {
 		lists = append(lists, s.transition.Lacking(vitals.LacksCertificate))
 	}
-	if defaultIsOpen && len(s.backend.Users().Names()) > 1 {
+	if users.Find(acl.Default).Open() && len(users.Names()) > 1 {
 		lists = append(lists, s.transition.Lacking(vitals.LacksPassword))
 	}
 	return lists

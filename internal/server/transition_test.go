@@ -84,6 +84,9 @@ func (h hardening) request(m *rackMachine, port int, secure *tls.Config, line, b
 	client := nethttp.Client{Transport: &nethttp.Transport{DialContext: dial, TLSClientConfig: secure, DisableKeepAlives: true}}
 	method, path, _ := strings.Cut(line, " ")
 	scheme := map[bool]string{true: "https://", false: "http://"}[secure != nil]
+	if login, rest, found := strings.Cut(path, "@"); found {
+		scheme, path = scheme+login+"@", rest
+	}
 	request, err := nethttp.NewRequestWithContext(h.t.Context(), method, scheme+m.ip.String()+path, strings.NewReader(body))
 	if err != nil {
 		h.t.Fatal(err)
@@ -137,7 +140,7 @@ func (h hardening) doctorSays(want bool, texts ...string) {
 	var said string
 	for _, f := range doctor.Check(doctor.Answer{Members: node.MembersOf(&status)}).Findings {
 		if f.Check == "security" {
-			said += fmt.Sprintln(f.Status, f.Nodes, f.Text)
+			said += fmt.Sprintln(f.Status, f.Nodes, f.Text, f.Remedy)
 		}
 	}
 	for _, text := range texts {
@@ -209,6 +212,8 @@ func TestOptionalTLSAndCertificatesWeakenNoLogin(t *testing.T) {
 		h.doctorSays(true, "--mtls-optional lets clients in without a certificate; none has come")
 		h.wantServed("an old client", h.files.TLS(), allPorts)
 		h.doctorSays(true, "without a certificate: ", "Redis port", "Sentinel port", "HTTP port", "etcd port")
+		h.connect(h.leader(), 7379, nil).send("PING").gets("+PONG")
+		h.doctorSays(true, "without a certificate: 10.0.1.1 (Redis port, connected)", "without --tls-optional and --mtls-optional")
 
 		// Now only a certificate lets a client of another machine in.
 		h.restart(optional(false), h.machines...)
@@ -250,6 +255,26 @@ func TestSentinelNamesAnAddressThatItsAskerCanUse(t *testing.T) {
 		h.connect(second, 6379, nil).send(master).gets("10.0.0.1 6379")
 		h.connect(second, 26379, h.files.TLS()).send(master).gets("10.0.0.1 7379")
 
+		// The third node now has both kinds of subscribers.
+		h.restart(makeOptional(transition.Optional{TLS: true}), third)
+		h.lead(first)
+		listeners := map[rackConn]string{
+			h.connect(third, 26379, nil): "6379", h.connect(third, 26379, h.files.TLS()): "7379", h.connect(first, 6379, nil): "6379",
+		}
+		for listener := range listeners {
+			listener.send("SUBSCRIBE +switch-master").next()
+		}
+		h.lead(second)
+		for listener, port := range listeners {
+			listener.gets("message +switch-master mymaster 10.0.0.1 " + port + " 10.0.0.2 " + port)
+		}
+		if got := h.connect(third, 26379, nil).send("INFO sentinel").next(); !strings.Contains(got, "address=10.0.0.2:6379") {
+			h.t.Error(got)
+		}
+		if got := h.request(third, 2379, nil, "POST /v3/cluster/member/list", "{}"); strings.Contains(got, "https") {
+			h.t.Errorf("a client without TLS gets members that refuse it: %s", got)
+		}
+
 		h.restart(func(*Config) {}, first)
 		h.lead(first)
 		h.connect(third, 26379, nil).send(master).gets("10.0.0.3 7379")
@@ -259,39 +284,41 @@ func TestSentinelNamesAnAddressThatItsAskerCanUse(t *testing.T) {
 	})
 }
 
-func TestSilentConnectionsEndAndKeepNobodyOutWhileTLSIsOptional(t *testing.T) {
+func TestSilentConnectionsHaveTheirUsualLimitsWhileTLSIsOptional(t *testing.T) {
 	t.Parallel()
 	withHardening(t, func(h hardening) {
 		m := h.machines[0]
-		h.restart(makeOptional(transition.Optional{TLS: true}), m)
-		var silent []rackConn
-		for _, port := range []int{7379, 26379, 8379, 2379} {
-			for range 3 * m.server.Load().cfg.MaxClients {
-				silent = append(silent, h.connect(m, port, nil))
-			}
-		}
-		open := func() (n int) {
-			for _, conn := range silent {
-				_ = conn.SetReadDeadline(time.Now().Add(time.Microsecond))
-				if _, err := conn.Read(make([]byte, 1)); strings.Contains(fmt.Sprint(err), "timeout") {
-					n++
+		h.restart(func(cfg *Config) { cfg.optional.TLS, cfg.MaxClients = true, 2000 }, m)
+		wantClosedAfter := func(limit time.Duration, ports ...int) {
+			for _, port := range ports {
+				began := time.Now()
+				if got := h.connect(m, port, nil).next(); got != "EOF" || time.Since(began).Round(time.Second) != limit {
+					h.t.Errorf("a silent connection at %d gets %s after %v", port, got, time.Since(began))
 				}
 			}
-			return n
 		}
-		began := time.Now()
-		if got := h.served(m, h.files.TLS()); got != allPorts || time.Since(began) > 2*time.Second {
-			h.t.Errorf("beside silent connections, a client is served at %q, after %v", got, time.Since(began))
+		var pool []rackConn // it connects long before its first command
+		for range 1200 {
+			pool = append(pool, h.connect(m, 7379, nil))
 		}
-		if n := open(); n == 0 || n > len(silent)/3 {
-			h.t.Errorf("%d of %d silent connections are open, want --max-clients for each port", n, len(silent))
+		lazy := h.connect(m, 7379, h.files.TLS())
+		wantClosedAfter(5*time.Second, 8379)
+		wantClosedAfter(10*time.Second, 2379)
+		for _, conn := range append(pool, lazy) {
+			conn.send("PING").gets("+PONG")
 		}
-		time.Sleep(10 * time.Second)
-		if n := open(); n > 0 {
-			h.t.Errorf("%d silent connections are open after 10 s", n)
+		if got := m.server.Load().resp.Stats(); got.Clients != len(pool)+1 || got.Accepted != uint64(got.Clients) {
+			h.t.Errorf("a connection counts twice, or not at all: %+v", got)
 		}
-		h.connect(m, 7379, nil)
-		m.stop() // must not wait for that one
+		for _, conn := range pool {
+			_ = conn.Close()
+		}
+		lazy.send("ACL SETUSER default >secret").gets("+OK")
+		wantClosedAfter(10*time.Second, 7379, 26379)
+		for _, port := range []int{7379, 8379, 2379} {
+			h.connect(m, port, nil)
+		}
+		m.stop() // must not hang
 	})
 }
 
@@ -306,7 +333,10 @@ func TestFirstPasswordLocksOutOnlyTheClientsThatDoctorHasNamed(t *testing.T) {
 		changed.send("PING").gets("+PONG")
 		late := h.connect(h.roles()[1], 26379, nil)
 		h.doctorSays(true, "without a login: 10.0.1.1 (Redis port, connected)")
-		h.doctorSays(false, "Sentinel port")
+		if got := h.request(m, 8379, nil, "GET app:secret@/metrics", ""); !strings.HasPrefix(got, "200") {
+			h.t.Error(got)
+		}
+		h.doctorSays(false, "Sentinel port", "HTTP port")
 		late.send("PING").gets("+PONG")
 		h.doctorSays(true, "(Sentinel port, connected)")
 		late.send("AUTH app secret").gets("+OK")

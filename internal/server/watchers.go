@@ -26,11 +26,13 @@ func (s *Server) mayWatch(r *nethttp.Request) bool {
 	defer client.Close()
 	client.Quick = true
 	client.Look()
+	name, password, given := r.BasicAuth()
 	if _, unauthenticated := client.Unauthenticated(); !unauthenticated {
-		client.NoteUse()
+		if exists, _ := client.HasUser(name); !exists || name == acl.Default {
+			client.NoteUse()
+		}
 		return true // "default" needs no password, and the node lets everybody in
 	}
-	name, password, given := r.BasicAuth()
 	if !given || client.Login("AUTH", cmp.Or(name, acl.Default), password) != nil {
 		return false
 	}

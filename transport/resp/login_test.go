@@ -349,7 +349,7 @@ func FuzzUnauthenticatedClient(f *testing.F) {
 		near, far := net.Pipe()
 		c := newSession(srv, near, 1, redisPort)
 		var ends sync.WaitGroup
-		ends.Go(c.run)
+		ends.Go(func() { c.run() })
 		ends.Go(func() { _, _ = io.Copy(io.Discard, far) }) // until either side closes the connection
 		_, _ = far.Write(input)                             // fails if the server has closed the connection
 		_ = far.Close()                                     // never fails

@@ -18,7 +18,9 @@ import (
 
 // Announce sends a message about a node's address to this server's subscribers of channel. It omits
 // clients that came through Config.PlainAddr, because they could not use that address.
-func (s *Server) Announce(channel, message string) { s.dispatcher.Hub().Announce(channel, message) }
+func (s *Server) Announce(channel, message string) {
+	s.dispatcher.Hub().Announce(channel, message, func(a pubsub.Audience) bool { return a.PlainAddr == "" })
+}
 
 // owner is a session as its listener sees it.
 type owner struct{ *socket }

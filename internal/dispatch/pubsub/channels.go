@@ -208,9 +208,9 @@ func (c *channels) each(kind Kind, channel []byte, fn func(*topic)) {
 func (h *Hub) passLocked(index uint64, n *note.Note) {
 	switch n.Kind {
 	case note.Message:
-		h.sendLocked(index, Channel, n.Name, n.Body)
+		h.sendLocked(index, Channel, n.Name, n.Body, nil)
 	case note.ShardMessage:
-		h.sendLocked(index, Shard, n.Name, n.Body)
+		h.sendLocked(index, Shard, n.Name, n.Body, nil)
 	case note.Event:
 		db, on := n.Where()
 		var room [128]byte
@@ -218,10 +218,10 @@ func (h *Hub) passLocked(index uint64, n *note.Note) {
 			return append(append(strconv.AppendUint(append(room[:0], prefix...), db, 10), "__:"...), name...)
 		}
 		if on&note.OnKeyspace != 0 {
-			h.sendLocked(index, Channel, channel("__keyspace@", n.Body), n.Name)
+			h.sendLocked(index, Channel, channel("__keyspace@", n.Body), n.Name, nil)
 		}
 		if on&note.OnKeyevent != 0 {
-			h.sendLocked(index, Channel, channel("__keyevent@", n.Name), n.Body)
+			h.sendLocked(index, Channel, channel("__keyevent@", n.Name), n.Body, nil)
 		}
 	}
 }
@@ -230,8 +230,8 @@ func (h *Hub) passLocked(index uint64, n *note.Note) {
 const announcement = math.MaxUint64
 
 // sendLocked queues a message for those who subscribed before its entry. They share one copy of it,
-// so that a short message does not keep a long entry in memory.
-func (h *Hub) sendLocked(index uint64, kind Kind, channel, payload []byte) {
+// so that a short message does not keep a long entry in memory. A nil to selects all of them.
+func (h *Hub) sendLocked(index uint64, kind Kind, channel, payload []byte, to func(Audience) bool) {
 	var both []byte
 	h.channels.each(kind, channel, func(t *topic) {
 		if both == nil {
@@ -242,18 +242,24 @@ func (h *Hub) sendLocked(index uint64, kind Kind, channel, payload []byte) {
 			m.Kind, m.Pattern = Pattern, t.name
 		}
 		for l, after := range t.after {
-			if index > after && (index != announcement || !l.Unlisted) {
+			if index > after && (to == nil || to(l.Audience)) {
 				l.pushLocked(m)
 			}
 		}
 	})
 }
 
-// Announce sends a message of this node to its own subscribers.
-func (h *Hub) Announce(channel, message string) {
+// Audience says how a subscriber has connected, and so which addresses it can use.
+type Audience struct {
+	TLS       bool
+	PlainAddr string // see dispatch.PlainAddr
+}
+
+// Announce sends a message of this node to those of its own subscribers that to selects.
+func (h *Hub) Announce(channel, message string, to func(Audience) bool) {
 	h.mu.Lock()
 	defer h.unlock()
-	h.sendLocked(announcement, Channel, []byte(channel), []byte(message))
+	h.sendLocked(announcement, Channel, []byte(channel), []byte(message), to)
 }
 
 // Any reports whether any node has a subscription. It is fast.

@@ -53,8 +53,8 @@ const MaxBacklogBytes = 32 << 20
 type Listener struct {
 	hub   *Hub
 	owner Owner
-	// Unlisted keeps the listener from getting announcements. The owner sets it at the beginning.
-	Unlisted bool
+	// Audience decides which announcements the listener gets. The owner sets it at the beginning.
+	Audience Audience
 	// Quick keeps the listener from waiting for a leader; see Config.LeaderWait.
 	Quick atomic.Bool
 

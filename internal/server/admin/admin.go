@@ -54,7 +54,7 @@ func (s *Commands) Server(ctx context.Context, call command.Call) command.Reply 
 		return s.Topology.Sentinel(ctx, call)
 	case "info":
 		if dispatch.AtSentinel(ctx) {
-			return s.Topology.SentinelInfo(call.Args, s.Info.Sections(ctx))
+			return s.Topology.SentinelInfo(ctx, call.Args, s.Info.Sections(ctx))
 		}
 		return s.Info.Info(ctx, call.Args)
 	case "memory":

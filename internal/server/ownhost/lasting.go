@@ -10,7 +10,7 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/machine"
 )
 
-// lasting returns the facts without temporary addresses of IPv6, as far as their interfaces have
+// lasting returns the facts without temporary addresses of IPv6, as far as their subnets have
 // others. It also drops the routes that only lead to an address on the loopback interface: --join
 // may name a balancer, and each machine behind that balancer has its address there.
 func (f Facts) lasting() Facts {
@@ -32,19 +32,12 @@ func (f Facts) lasting() Facts {
 
 // standIn returns the address to advertise instead of a temporary one, and otherwise a itself.
 func (f Facts) standIn(a machine.Address) machine.Address {
-	best := a
 	for _, other := range f.own {
-		if !a.Temporary || other.Temporary || other.Interface != a.Interface || other.Addr().Is4() {
-			continue
-		}
-		if other.Contains(a.Addr()) {
+		if a.Temporary && !other.Temporary && other.Interface == a.Interface && a.Contains(other.Addr()) {
 			return other
 		}
-		if best.Temporary {
-			best = other
-		}
 	}
-	return best
+	return a
 }
 
 // mayBeShared reports whether host is on the loopback interface, although this machine reaches the

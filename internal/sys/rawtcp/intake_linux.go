@@ -1,6 +1,7 @@
 package rawtcp
 
 import (
+	"errors"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -34,7 +35,8 @@ func (in *Intake) Add(c net.Conn) (inlet *Inlet) {
 		// it also reports input that has been read meanwhile.
 		const edges = 1 << 31 // EPOLLET, which package syscall has as a negative number
 		event := syscall.EpollEvent{Events: syscall.EPOLLIN | syscall.EPOLLOUT | edges, Fd: int32(fd)}
-		if syscall.EpollCtl(in.poller.fd, syscall.EPOLL_CTL_ADD, int(fd), &event) == nil {
+		err := syscall.EpollCtl(in.poller.fd, syscall.EPOLL_CTL_ADD, int(fd), &event)
+		if err == nil || errors.Is(err, syscall.EEXIST) { // the socket may have had an inlet before
 			inlet = in.attach(wrapped, event.Fd)
 		}
 	})

@@ -5,12 +5,11 @@
 //	ln = state.Secure(ln, "HTTP", tlsConfig) // accepts connections with and without TLS
 //	list := state.Lacking(vitals.LacksTLS)   // who still has to change
 //
-// transition.go remembers the clients that lack something, and listener.go tells TLS from its
-// absence. A nil State makes nothing optional, and remembers nobody.
+// transition.go remembers the clients that lack something. conn.go tells TLS from its absence, and
+// decided.go does that ahead of net/http. A nil State makes nothing optional, and remembers nobody.
 package transition
 
 import (
-	"cmp"
 	"net"
 	"slices"
 	"sync"
@@ -34,11 +33,9 @@ type Optional struct {
 	Certificate bool // --mtls-optional
 }
 
-// State belongs to one node. Its exported fields must not change after the first use.
+// State belongs to one node. Optional must not change after the first use.
 type State struct {
 	Optional Optional
-	// MaxClients is the limit of each port, or 0. It lowers maxUndecided.
-	MaxClients int
 
 	mu      sync.Mutex
 	lacking map[vitals.Lack]map[client]*presence // guarded by mu
@@ -130,5 +127,3 @@ func (s *State) Lacking(lack vitals.Lack) vitals.Lacking {
 	list.Clients = list.Clients[:len(list.Clients)-list.Unlisted]
 	return list
 }
-
-func (s *State) undecidedLimit() int { return min(cmp.Or(s.MaxClients, maxUndecided), maxUndecided) }

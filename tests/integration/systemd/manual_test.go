@@ -90,18 +90,21 @@ func TestProceduresOfTheManualWorkUnderSystemd(t *testing.T) {
 	first.must(certificate)
 	for _, m := range nodes {
 		m.must("cd /shared\n" + block(t, "hardening.md", "cat >> /etc/raftcask/raftcask.yaml"))
-		m.await("raftcask health")
+		m.await("raftcask health --config " + settings)
 		m.prints("raftcask get state --timeout 1m", "in the bucket")
 	}
 	for _, m := range nodes {
 		m.env = append(m.env, "export RAFTCASK_TLS_CA=/shared/ca.crt")
 	}
+	first.must("cd /shared\n" + block(t, "hardening.md", "install -m 644 ca.crt"))
 	first.await("(raftcask doctor || true) | grep -e --tls-optional")
 	for _, m := range nodes {
 		m.must(block(t, "configuration.md", "--check") + block(t, "hardening.md", "sed -i"))
 		m.await("raftcask health --config " + settings)
 	}
 	serve(nodes, "in the bucket")
+
+	first.must("systemctl start raftcask-backup")
 
 	t.Log("a renewal")
 	pid := first.must("systemctl show raftcask -P MainPID")

@@ -196,6 +196,7 @@ func (p *process) configLocked() server.Config {
 	queues := workload.ProtectedQueues
 	if plan.checklist {
 		p.w.security.configure(&cfg, address(sentinelPort))
+		server.OptionalOf(&cfg).TLS = plan.seed%3 == 0 // each connection then begins as one without TLS
 		queues += "," + checklist.Redeliver
 	}
 	if p.settings.redeliver {

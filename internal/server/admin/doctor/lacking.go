@@ -20,11 +20,11 @@ var transitions = []struct {
 	state, without, final string
 }{
 	{vitals.LacksTLS, Action, "--tls-optional lets clients in without TLS", "without TLS",
-		"restart one node at a time without --tls-optional (docs/hardening.md)"},
+		"restart one node at a time without --tls-optional"},
 	{vitals.LacksCertificate, Action, "--mtls-optional lets clients in without a certificate", "without a certificate",
-		"restart one node at a time without --mtls-optional (docs/hardening.md)"},
+		"restart one node at a time without --mtls-optional"},
 	{vitals.LacksPassword, Note, "a password for the user default would lock out the clients that do not log in", "without a login",
-		"set that password (docs/hardening.md)"},
+		"set that password"},
 }
 
 // lackingClients reports each change of security that is not complete, with the clients of all
@@ -33,14 +33,21 @@ func (e *exam) lackingClients() {
 	for _, t := range transitions {
 		var nodes []string
 		var lists []vitals.Lacking
+		final := t.final
 		for _, n := range e.measured {
-			if list, tolerated := n.Vitals.Lacks(t.lack); tolerated {
-				nodes, lists = append(nodes, n.ID), append(lists, list)
+			list, tolerated := n.Vitals.Lacks(t.lack)
+			if !tolerated {
+				continue
+			}
+			nodes, lists = append(nodes, n.ID), append(lists, list)
+			if plain, optional := n.Vitals.Lacks(vitals.LacksTLS); optional && t.lack == vitals.LacksCertificate {
+				lists, final = append(lists, plain), "restart one node at a time without --tls-optional and --mtls-optional"
 			}
 		}
-		text, remedy := t.state+"; none has come lately", "When all clients have had time to connect, "+t.final+"."
+		final += " (docs/hardening.md)."
+		text, remedy := t.state+"; none has come lately", "When all clients have had time to connect, "+final
 		if names := nameClients(lists); names != "" {
-			text, remedy = fmt.Sprintf("%s. Clients %s: %s", t.state, t.without, names), "Change these clients, and then "+t.final+"."
+			text, remedy = fmt.Sprintf("%s. Clients %s: %s", t.state, t.without, names), "Change these clients, and then "+final
 		}
 		for _, id := range nodes {
 			e.add(t.status, id, text, remedy)

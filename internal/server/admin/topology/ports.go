@@ -5,6 +5,7 @@ package topology
 
 import (
 	"context"
+	"net/netip"
 	"slices"
 
 	"github.com/raftcask/raftcask/cluster"
@@ -73,6 +74,16 @@ func (s *Finder) usable(nodes []Node, withTLS bool) (list []Node) {
 		list[0].Leads, list[0].Alive = true, nodes[0].Alive
 	}
 	return list
+}
+
+// reachesOnlyThisNode reports whether a client of --plain-addr has come through a Unix socket, or
+// through loopback as from a sidecar. The argument is that of dispatch.PlainAddr.
+func (s *Finder) reachesOnlyThisNode(plainAddr string) bool {
+	if plainAddr == "" || plainAddr == s.Own.PlainAddr {
+		return false
+	}
+	at, err := netip.ParseAddrPort(plainAddr)
+	return err != nil || at.Addr().IsLoopback() || s.Own.PlainAddr == ""
 }
 
 // alone returns this node as a cluster of its own, at the address to which the client has

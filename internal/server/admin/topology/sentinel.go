@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"net/netip"
 	"strconv"
 	"strings"
 	"time"
@@ -70,14 +69,9 @@ func (s *Finder) Sentinel(ctx context.Context, call command.Call) command.Reply 
 }
 
 // sentinelNodes is Nodes for SENTINEL. Some libraries check that the master really leads, so a
-// client of --plain-addr is sent to the leader's. But one that has come through a Unix socket or
-// through loopback, as from a sidecar, may reach no other node.
+// client of --plain-addr is sent to the leader's if it can get there.
 func (s *Finder) sentinelNodes(ctx context.Context) (list []Node, ok bool) {
-	addr := dispatch.PlainAddr(ctx)
-	if addr == "" || addr == s.Own.PlainAddr {
-		return s.Nodes(ctx)
-	}
-	if at, err := netip.ParseAddrPort(addr); err != nil || at.Addr().IsLoopback() || s.Own.PlainAddr == "" {
+	if s.reachesOnlyThisNode(dispatch.PlainAddr(ctx)) {
 		return s.alone(ctx)
 	}
 	return s.Nodes(ctx)

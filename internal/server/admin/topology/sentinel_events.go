@@ -7,8 +7,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/dispatch/pubsub"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -33,41 +35,56 @@ type event struct{ channel, message string }
 
 // Announce publishes events until ctx ends. The Sentinel port gets all of them. The Redis port gets
 // only +switch-master, because the patterns of applications match there too.
-func (s *Finder) Announce(ctx context.Context, toRedis, toSentinel func(channel, message string)) {
+func (s *Finder) Announce(ctx context.Context, redis, sentinel *pubsub.Hub) {
 	var led time.Time
+	var leader, addr string
 	for wait.Tick(ctx, announceEvery) {
-		before := s.watched.Load()
-		var now *watched
-		switch id, _, addr, ok := s.Node.Group().Leader(); {
-		case ok && addr != "":
-			led, now = time.Now(), s.watch(id, addr, before)
-		case before != nil && time.Since(led) >= downAfter:
-			now = s.watch(before.leader, before.master.addr(), before)
-			now.master.Alive = false
-		default:
+		id, _, at, ok := s.Node.Group().Leader()
+		alive := ok && at != ""
+		if alive {
+			led, leader, addr = time.Now(), id, at
+		} else if leader == "" || time.Since(led) < downAfter {
 			continue
 		}
-		s.watched.Store(now)
-		if before == nil {
-			continue
-		}
-		for _, e := range now.eventsSince(before, s.MasterName) {
-			toSentinel(e.channel, e.message)
-			if e.channel == switchMaster {
-				toRedis(e.channel, e.message)
+		for _, withTLS := range []bool{false, true} {
+			if s.Own.refuses(withTLS) && (withTLS || s.Own.PlainAddr == "") {
+				continue // no such subscriber
+			}
+			to := func(a pubsub.Audience) bool { return a.TLS == withTLS && !s.reachesOnlyThisNode(a.PlainAddr) }
+			for _, e := range s.look(leader, addr, alive, withTLS) {
+				sentinel.Announce(e.channel, e.message, to)
+				if e.channel == switchMaster {
+					redis.Announce(e.channel, e.message, to)
+				}
 			}
 		}
 	}
 }
 
+// look updates what one kind of client is told, and returns the events for it.
+func (s *Finder) look(leader, addr string, alive, withTLS bool) []event {
+	before := s.watchedFor(withTLS).Load()
+	now := s.watch(leader, addr, withTLS, before)
+	now.master.Alive = alive
+	s.watchedFor(withTLS).Store(now)
+	if before == nil {
+		return nil
+	}
+	return now.eventsSince(before, s.MasterName)
+}
+
+func (s *Finder) watchedFor(withTLS bool) *atomic.Pointer[watched] {
+	if withTLS {
+		return &s.watchedWithTLS
+	}
+	return &s.watchedPlain
+}
+
 // watch describes the cluster under a leader. Without a Sentinel port, only the master matters.
-func (s *Finder) watch(leader, addr string, before *watched) *watched {
-	w := &watched{leader: leader, master: Node{Alive: true}}
+func (s *Finder) watch(leader, addr string, withTLS bool, before *watched) *watched {
+	w := &watched{leader: leader}
 	w.master.Host, w.master.Port = SplitAddr(addr)
-	// If this node takes both kinds of clients, so do the events. They then suit the leader's port.
-	ofLeader := s.portsOf(hexID(leader))
-	withTLS := s.Own.RefusesPlain || (!s.Own.RefusesTLS && ofLeader.RefusesPlain)
-	if ofLeader.refuses(withTLS) {
+	if s.portsOf(hexID(leader)).refuses(withTLS) {
 		if nodes := s.usable(s.members(leader, true), withTLS); len(nodes) > 0 {
 			w.master.Host, w.master.Port = nodes[0].Host, nodes[0].Port
 		}

@@ -39,7 +39,7 @@ func (s *Finder) SentinelRole() command.Reply {
 }
 
 // SentinelInfo answers INFO on the Sentinel port, given the sections of the Redis port.
-func (s *Finder) SentinelInfo(args [][]byte, sections []describe.Section) command.Reply {
+func (s *Finder) SentinelInfo(ctx context.Context, args [][]byte, sections []describe.Section) command.Reply {
 	sections = slices.DeleteFunc(sections, func(section describe.Section) bool {
 		return !slices.Contains([]string{"Server", "Clients", "Stats", "CPU"}, section.Title)
 	})
@@ -52,16 +52,16 @@ func (s *Finder) SentinelInfo(args [][]byte, sections []describe.Section) comman
 			}
 		}
 	}
-	return describe.Info(args, append(sections, s.sentinelSection()))
+	return describe.Info(args, append(sections, s.sentinelSection(dispatch.UsesTLS(ctx))))
 }
 
-func (s *Finder) sentinelSection() describe.Section {
+func (s *Finder) sentinelSection(withTLS bool) describe.Section {
 	lines := []describe.Param{
 		{Name: "sentinel_masters", Value: "0"}, {Name: "sentinel_tilt", Value: "0"},
 		{Name: "sentinel_tilt_since_seconds", Value: "-1"}, {Name: "sentinel_running_scripts", Value: "0"},
 		{Name: "sentinel_scripts_queue_length", Value: "0"}, {Name: "sentinel_simulate_failure_flags", Value: "0"},
 	}
-	if w := s.watched.Load(); w != nil {
+	if w := s.watchedFor(withTLS).Load(); w != nil {
 		status := "ok"
 		if !w.master.Alive {
 			status = "odown"

@@ -37,8 +37,9 @@ type Finder struct {
 	Own        Ports        // of this node
 	Log        *slog.Logger // must limit its lines, because any client can cause one
 
-	ports   atomic.Pointer[map[string]Ports] // by Node.ID; see NotePorts
-	watched atomic.Pointer[watched]          // nil until Announce has seen a leader
+	ports atomic.Pointer[map[string]Ports] // by Node.ID; see NotePorts
+	// These two are nil until Announce has seen a leader.
+	watchedPlain, watchedWithTLS atomic.Pointer[watched]
 }
 
 // Node is a node as clients of Redis Cluster and Sentinel see it.
@@ -59,7 +60,7 @@ func (s *Finder) Nodes(ctx context.Context) (list []Node, ok bool) {
 	if !ok {
 		leader, _, _, _ = s.Node.Group().Leader()
 	}
-	if w := s.watched.Load(); w != nil && leader == "" && dispatch.AtSentinel(ctx) {
+	if w := s.watchedFor(dispatch.UsesTLS(ctx)).Load(); w != nil && leader == "" && dispatch.AtSentinel(ctx) {
 		leader = w.leader // a Sentinel goes on describing a master that is down
 	}
 	list = s.usable(s.members(leader, ok), dispatch.UsesTLS(ctx))
