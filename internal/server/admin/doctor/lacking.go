@@ -74,7 +74,7 @@ func nameClients(lists []vitals.Lacking) string {
 	for _, c := range clients[:min(len(clients), maxNamedClients)] {
 		when := "connected"
 		if c.Connections == 0 {
-			when = "left " + span(time.Duration(c.AbsentMS)*time.Millisecond) + " ago"
+			when = "left " + span(max(time.Duration(c.AbsentMS)*time.Millisecond, time.Second)) + " ago"
 		}
 		names = append(names, fmt.Sprintf("%s (%s port, %s)", c.Host, c.Port, when))
 	}
