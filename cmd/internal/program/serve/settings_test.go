@@ -66,6 +66,7 @@ func TestEveryFlagIsAKeyAndAVariable(t *testing.T) {
 		"etcd-progress-interval": "2s", "etcd-history": "5m0s", "etcd-max-request-bytes": "4MiB", "etcd-max-txn-ops": "500",
 		"voters": "7", "leader-wait": "forever", "single-redis": "true", "max-level": "0", "http-api": "off", "replace-after": "1m0s",
 		"idle-timeout": "5m0s", "redis-mode": "single", "manual-repair": "true", "started-by-dev": "true", "started-by-chart": "true",
+		"tls-optional": "true", "mtls-optional": "true",
 	}
 	var probe serveOptions
 	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
