@@ -1,4 +1,4 @@
-// Package buffer allocates buffers for values that may be large.
+// Package buffer allocates buffers for values that are large, or many.
 package buffer
 
 // populateBytes is the size from which Grow populates all pages of a new buffer in advance. A
