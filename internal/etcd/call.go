@@ -43,6 +43,7 @@ type call struct {
 	unpin   func()
 
 	takesTurns bool // the method begins again after errNoTurn
+	readsAhead bool // no client has asked for this call, so it gives up where others wait for memory
 
 	// Only calls that last have these; see contact.add.
 	end      context.CancelCauseFunc

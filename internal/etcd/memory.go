@@ -43,7 +43,9 @@ var errNoTurn = errors.New("another large answer has the turn")
 func (c *call) grow(have, more int) (err error) {
 	memory := &c.conn.owner.Memory
 	switch {
-	case have+more <= smallBytes:
+	case c.readsAhead && !c.mayReadAhead(have, more):
+		return errMemory
+	case have+more <= smallBytes, c.readsAhead:
 		return nil
 	case int64(have+more) > memory.Limit()/4*3:
 		return errMemory

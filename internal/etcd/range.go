@@ -1,11 +1,8 @@
 package etcd
 
 import (
-	"crypto/sha256"
 	"errors"
-	"fmt"
 	"slices"
-	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -73,30 +70,53 @@ type listing struct {
 	keys    int64  // in encoded
 	last    []byte // the last of them
 	more    bool
+	result  *mvcc.Result // without keys; nil until all are read
 }
 
-// sendList reads a range in pages, and sends it as one message.
+// sendList sends a range as one message.
 func (c *call) sendList(mode dispatch.Mode, r *mvcc.Request) error {
+	before := c.conn.rests.find(r)
+	l, err := c.takeAhead(mode, r, before.ahead)
+	if l == nil && err == nil {
+		l, err = c.readList(mode, r, before.count)
+	}
+	if err != nil {
+		return err
+	}
+	defer l.encoded.free()
+	c.passTurn()
+	c.pin(0)
+	c.noteRest(r, l, before)
+	return c.wire.send(&spliced{rangeResponse(c.header(l.result.Revision), l.result), kvsField, l.encoded.chunks()})
+}
+
+// readList reads a range in pages. count is the number of its keys, or 0 if that is not known. The
+// caller must free listing.encoded.
+func (c *call) readList(mode dispatch.Mode, r *mvcc.Request, count int64) (_ *listing, err error) {
 	l := &listing{call: c, query: &r.Query, encoded: c.newList(kvsField)}
-	defer l.drop()
-	count, known := c.conn.counts.count(r)
-	r.Uncounted = known
-	result, err := c.pages(mode, r, l.add)
+	defer c.release()
+	complete := false
+	defer func() { // also after a panic
+		if !complete {
+			l.encoded.free()
+		}
+	}()
+	r.Uncounted = count > 0
+	l.result, err = c.pages(mode, r, l.add)
 	if err == nil && l.waiting != nil {
 		l.waiting, l.more = r.Arrange(l.waiting)
 		err = l.encode(l.waiting)
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if result.More, l.waiting = l.more, nil; known {
-		result.Count = count
+	if r.Uncounted {
+		l.result.Count = count
 	}
-	c.conn.counts.note(r, result, l.last, l.keys)
-	c.release()
-	c.passTurn()
-	c.pin(0)
-	return c.wire.send(&spliced{rangeResponse(c.header(result.Revision), result), kvsField, l.encoded.chunks()})
+	l.result.More, l.waiting = l.more, nil
+	l.last = slices.Clone(l.last) // it would keep its whole page alive
+	complete = true
+	return l, nil
 }
 
 func (l *listing) add(page *mvcc.Result) error {
@@ -132,11 +152,6 @@ func (l *listing) encode(kvs []mvcc.KeyValue) error {
 
 func (l *listing) makeRoom(more int) error {
 	return l.grow(l.encoded.bytes+int(l.held), more)
-}
-
-func (l *listing) drop() {
-	l.encoded.free()
-	l.release()
 }
 
 // pages reads the keys that decide the result of a range, in pieces and at one revision. Its result
@@ -216,62 +231,4 @@ func (c *call) rangeStream() error {
 	}
 	result.KVs, result.More = last, !request.CountOnly && result.Count > sent
 	return c.wire.send(&pb.RangeStreamResponse{RangeResponse: rangeResponse(c.header(result.Revision), result)})
-}
-
-// counts remembers how many keys are left in the lists that a connection reads page by page. Each
-// page must tell that number, and counting it again takes quadratic time for the list: 40% of the
-// node's work for 10,000 keys in pages of 500. The keys of a revision never change.
-type counts struct {
-	mu     sync.Mutex // guards what follows
-	rests  [8]rest
-	oldest int
-}
-
-// rest is the keys that follow a page.
-type rest struct {
-	name  [sha256.Size]byte // see restName
-	count int64
-}
-
-// restName has a fixed size, because the keys of a span may be long.
-func restName(span mvcc.Span, revision int64) [sha256.Size]byte {
-	return sha256.Sum256(fmt.Appendf(nil, "%d %d %s%s", revision, len(span.Key), span.Key, span.End))
-}
-
-// pageOfList reports whether a range returns the first keys of its span, in their order.
-func pageOfList(r *mvcc.Request) bool {
-	return r.Limit > 0 && !r.CountOnly && r.Plain() && r.SortBy == mvcc.ByKey
-}
-
-// count returns the number of keys in a range, if that goes on after a page that note has got.
-func (l *counts) count(r *mvcc.Request) (count int64, known bool) {
-	if !pageOfList(r) || r.Revision <= 0 {
-		return 0, false
-	}
-	name := restName(r.Span, r.Revision)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, rest := range l.rests {
-		if rest.name == name {
-			return rest.count, true
-		}
-	}
-	return 0, false
-}
-
-// note gets each range with its result, its last key, and the number of its keys.
-func (l *counts) note(r *mvcc.Request, result *mvcc.Result, last []byte, keys int64) {
-	if !pageOfList(r) || !result.More {
-		return
-	}
-	revision := r.Revision
-	if revision <= 0 {
-		revision = result.Revision
-	}
-	next := append(slices.Clip(last), 0)
-	name := restName(mvcc.Span{Key: next, End: r.End}, revision)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.rests[l.oldest] = rest{name, result.Count - keys}
-	l.oldest = (l.oldest + 1) % len(l.rests)
 }

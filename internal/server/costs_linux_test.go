@@ -12,6 +12,12 @@ import (
 	"sync/atomic"
 	"testing"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
+
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
@@ -82,6 +88,48 @@ func TestCostsOfSetAndGet(t *testing.T) {
 		if got.allocations > c.most.allocations || got.disk > c.most.disk || got.writes > c.most.writes {
 			t.Errorf("%s may cost at most %+v", c.name, c.most)
 		}
+	}
+}
+
+// TestListLeavesLittleGarbage counts the allocations of a node for a list as Kubernetes reads it.
+func TestListLeavesLittleGarbage(t *testing.T) {
+	const keys, limit = 5000, 500
+	s := startPorts(t, Config{Config: cluster.Config{MaxLevel: keyspace.KnownLevel}, Etcd: Etcd{Address: Address{Bind: "127.0.0.1:0"}}})
+	conn, err := grpc.NewClient(s.etcd.port.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	name, revision := func(i int) []byte { return fmt.Appendf(nil, "/list/%08d", i) }, int64(0)
+	for first := 0; first < keys; first += 100 {
+		var txn pb.TxnRequest
+		for i := range 100 {
+			put := &pb.PutRequest{Key: name(first + i), Value: make([]byte, 1<<10)}
+			txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
+		}
+		r, err := pb.NewKVClient(conn).Txn(t.Context(), &txn)
+		if err != nil {
+			t.Fatal(err)
+		}
+		revision = r.Header.Revision
+	}
+	least := math.Inf(1)
+	for range 5 {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		for first := 0; first < keys; first += limit {
+			var undecoded emptypb.Empty // so that the client allocates nothing for each key
+			request := &pb.RangeRequest{Key: append(name(first-1), 0), RangeEnd: []byte("/list0"), Limit: limit, Revision: revision}
+			err := conn.Invoke(t.Context(), pb.KV_Range_FullMethodName, request, &undecoded)
+			if bytes := proto.Size(&undecoded); err != nil || bytes < limit<<10 {
+				t.Fatalf("a page of %d bytes: %v", bytes, err)
+			}
+		}
+		runtime.ReadMemStats(&after)
+		least = min(least, float64(after.Mallocs-before.Mallocs)/keys)
+	}
+	if t.Logf("%.2f allocations for each key", least); least > 1 && !vtime.HasRaceDetector() {
+		t.Error("a listed key may cost at most one allocation")
 	}
 }
 
