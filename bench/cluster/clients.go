@@ -49,6 +49,7 @@ const transaction = "transaction of 2 sets"
 // generator has the clients of one workload on one system. They stay connected for all rounds.
 type generator struct {
 	workload workload
+	keys     int      // how many the clients choose from
 	leader   int      // the id of its process
 	drivers  []driver // one for each client, or one that all share
 }
@@ -62,7 +63,7 @@ func newGenerator(ctx context.Context, s system, c *testbed.Cluster, w workload)
 	case perRequest:
 		connect = reconnecting(connect)
 	}
-	g, nodes := &generator{workload: w, leader: c.Leader.PID()}, w.at.of(c)
+	g, nodes := &generator{workload: w, keys: keyCount, leader: c.Leader.PID()}, w.at.of(c)
 	for i := range count {
 		d, err := connect(ctx, nodes[i%len(nodes)].Endpoint(), strings.Repeat("x", valueBytes))
 		if err != nil {
@@ -96,7 +97,7 @@ func (g *generator) run(d time.Duration) (sample, error) {
 		drivers <- g.drivers[i%len(g.drivers)]
 	}
 	s, err := runAndCharge(g.leader, w.clients, func() ([]time.Duration, error) {
-		c, next, keys := <-drivers, w.chooser(), make([]int, w.pipeline)
+		c, next, keys := <-drivers, w.chooser(g.keys), make([]int, w.pipeline)
 		return during(d, func() error {
 			command := w.command
 			if command == "mix" {
@@ -116,12 +117,12 @@ func (g *generator) run(d time.Duration) (sample, error) {
 }
 
 // chooser returns a function that picks keys: evenly, or for a mix by Zipf's law.
-func (w workload) chooser() func() int {
+func (w workload) chooser(keys int) func() int {
 	if w.command != "mix" {
-		return func() int { return rand.IntN(keyCount) }
+		return func() int { return rand.IntN(keys) }
 	}
-	zipf := rand.NewZipf(rand.New(rand.NewPCG(rand.Uint64(), 0)), 1.01, 1, keyCount-1)
-	return func() int { return int(zipf.Uint64() * 7919 % keyCount) } // hot keys are not neighbors
+	zipf := rand.NewZipf(rand.New(rand.NewPCG(rand.Uint64(), 0)), 1.01, 1, uint64(keys-1))
+	return func() int { return int(zipf.Uint64() * 7919 % uint64(keys)) } // hot keys are not neighbors
 }
 
 // redisDriver drives raftcask and Redis.

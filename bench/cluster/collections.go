@@ -8,8 +8,10 @@ import (
 	"math/rand/v2"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
+	"github.com/raftcask/raftcask/bench/internal/rounds"
 	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
@@ -78,7 +80,7 @@ func measureCollections(ctx context.Context, o options, w io.Writer) error {
 	if err := besideValkey(ctx, o, false, collectionTrials(ctx, o), w); err != nil {
 		return err
 	}
-	fmt.Fprintf(w, "- %s; one node, `appendfsync always`. One load generator drives both.\n\n", machine.Output(ctx, "redis-server", "--version"))
+	fmt.Fprintf(w, "- %s; one node, `appendfsync always`. One load generator drives both.\n\n", redisVersion(ctx))
 	return withRedis(ctx, o, func(ours *testbed.Cluster, redis *testbed.Node) error {
 		// Memory comes first, while the servers have held no other data.
 		if err := backlog(ctx, o, ours.Leader, redis, w); err != nil {
@@ -106,14 +108,14 @@ func (c collection) compare(ctx context.Context, o options, ours, redis testbed.
 		}
 		loaded = members
 		next := func() []string { return c.next(members) }
-		at := func(server testbed.Endpoint) func() (float64, error) {
-			return func() (float64, error) { return commandRate(ctx, server, 64, o.round, next) }
-		}
-		r, err := inTurn(o.rounds, at(ours), at(redis))
+		servers := []testbed.Endpoint{ours, redis}
+		r, err := rounds.Take(o.plan(false), len(servers), func(i int, length time.Duration) (float64, error) {
+			return commandRate(ctx, servers[i], 64, length, next)
+		})
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(w, "| %s: %s | %d | %.0f | %.0f | **%.2f** |\n", c.key, c.about, members, r[0], r[1], r[0]/r[1])
+		fmt.Fprintf(w, "| %s: %s | %d | %s |\n", c.key, c.about, members, strings.Join(cells([]rounds.Figures{r[0], r[1]}, []ratio{{to: 1}}), " | "))
 	}
 	return errors.Join(flush(ctx, ours), flush(ctx, redis))
 }

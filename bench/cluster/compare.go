@@ -4,14 +4,13 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
+	"github.com/raftcask/raftcask/bench/internal/rounds"
 	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
@@ -131,6 +130,12 @@ func parts(o options) []part {
 	return slices.DeleteFunc(list, func(p part) bool { return len(p.workloads) == 0 })
 }
 
+// inREADME reports whether the README quotes a row.
+func (p part) inREADME(w workload) bool {
+	single := w.pipeline == 1 && w.at == atLeader && w.connections != perRequest
+	return p.note == "" && single && (w.command == "set" || w.command == "get")
+}
+
 // result holds the results of one workload. rounds[i] has a sample of each round of the i-th
 // system. If that system has no equivalent of the workload, rounds[i] is empty.
 type result struct {
@@ -145,9 +150,7 @@ func compare(ctx context.Context, o options, stdout io.Writer) error {
 		if err != nil {
 			return err
 		}
-		// Read the load average now, before this benchmark loads the machine.
 		r := report{options: o, machine: machine.Describe(ctx, dir), systems: systems}
-		fmt.Fprintln(stdout, "load average before:", r.machine.Load)
 		for i, p := range parts(o) {
 			if p.syncDelay > 0 {
 				if err := testbed.SlowSyncs(testbed.Always(p.syncDelay)); err != nil {
@@ -186,12 +189,12 @@ func runPart(ctx context.Context, o options, p part, systems []system, first boo
 		if first {
 			prepare = s.load
 		}
-		if err := prepare(ctx, server.Leader.Endpoint()); err != nil {
+		if err := prepare(ctx, server.Leader.Endpoint(), keyCount); err != nil {
 			return nil, fmt.Errorf("before the run, %s: %w", s.name, err)
 		}
 	}
 	for _, w := range p.workloads {
-		r, err := measure(ctx, o, w, systems, servers)
+		r, err := measure(ctx, o.plan(p.inREADME(w)), w, systems, servers)
 		if err != nil {
 			return nil, err
 		}
@@ -207,7 +210,7 @@ func runPart(ctx context.Context, o options, p part, systems []system, first boo
 		if after != before {
 			return nil, fmt.Errorf("the leader of %s moved from %s to %s: part of the run measured forwarding; run it again", s.name, before.ID, after.ID)
 		}
-		if err := s.verify(ctx, after.Endpoint()); err != nil {
+		if err := s.verify(ctx, after.Endpoint(), keyCount); err != nil {
 			return nil, fmt.Errorf("after the run, %s: %w", s.name, err)
 		}
 	}
@@ -215,8 +218,7 @@ func runPart(ctx context.Context, o options, p part, systems []system, first boo
 }
 
 // measure runs a workload. The systems take turns in each round.
-func measure(ctx context.Context, o options, w workload, systems []system, servers []*testbed.Cluster) (result, error) {
-	r := result{w, make([][]sample, len(systems))}
+func measure(ctx context.Context, plan rounds.Plan, w workload, systems []system, servers []*testbed.Cluster) (result, error) {
 	generators := make([]*generator, len(systems))
 	for i, s := range systems {
 		if w.isUnknownTo(ctx, s, servers[i].Leader.Endpoint()) {
@@ -224,27 +226,27 @@ func measure(ctx context.Context, o options, w workload, systems []system, serve
 		}
 		g, err := newGenerator(ctx, s, servers[i], w)
 		if err != nil {
-			return r, fmt.Errorf("%s, %s: %w", s.name, w, err)
+			return result{}, fmt.Errorf("%s, %s: %w", s.name, w, err)
 		}
 		defer g.close() //nolint:revive // all are needed until the end
 		generators[i] = g
 	}
-	for range o.rounds {
-		if err := ctx.Err(); err != nil {
-			return r, err
+	samples, err := rounds.Take(plan, len(systems), func(i int, length time.Duration) (sample, error) {
+		if generators[i] == nil || ctx.Err() != nil {
+			return sample{}, ctx.Err()
 		}
-		for i, s := range systems {
-			if generators[i] == nil {
-				continue
-			}
-			sample, err := generators[i].run(o.round)
-			if err != nil {
-				return r, fmt.Errorf("%s, %s: %w", s.name, w, err)
-			}
-			r.rounds[i] = append(r.rounds[i], sample)
+		s, err := generators[i].run(length)
+		if err != nil {
+			return s, fmt.Errorf("%s, %s: %w", systems[i].name, w, err)
+		}
+		return s, nil
+	})
+	for i := range samples {
+		if generators[i] == nil {
+			samples[i] = nil
 		}
 	}
-	return r, nil
+	return result{w, samples}, err
 }
 
 // line returns the line that the terminal shows for a result.
@@ -258,23 +260,13 @@ func (r result) line(systems []system) string {
 	return text
 }
 
-// write prints the report. If the options name a result file, write also creates that file and
-// draws the plot beside it.
+// write prints the report, and saves it with its plots.
 func (r *report) write(stdout io.Writer) error {
 	text := r.markdown()
 	fmt.Fprint(stdout, "\n", text)
-	if r.options.out == "" {
-		return nil
-	}
-	if err := os.MkdirAll(filepath.Dir(r.options.out), 0o755); err != nil {
-		return fmt.Errorf("write the result: %w", err)
-	}
-	if err := os.WriteFile(r.options.out, []byte(text), 0o644); err != nil {
-		return fmt.Errorf("write the result: %w", err)
-	}
-	if err := r.plot(); err != nil {
+	plots, err := r.plots()
+	if err != nil {
 		return fmt.Errorf("draw the result: %w", err)
 	}
-	fmt.Fprintln(stdout, "\nwritten to", r.options.out)
-	return nil
+	return r.options.save(text, plots)
 }

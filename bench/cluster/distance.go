@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
+	"github.com/raftcask/raftcask/bench/internal/rounds"
 	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
@@ -51,6 +52,7 @@ func measureDistance(ctx context.Context, o options, w io.Writer) error {
 	fmt.Fprintf(w, "- %s. Both systems have three nodes, and get their requests from etcd's client, beside a node.\n", machine.Output(ctx, o.etcd, "--version"))
 	fmt.Fprintf(w, "- A relay delays what the nodes send each other, and its timers add up to a millisecond each way. Independent requests arrive at %d a second.\n", independentRate)
 	fmt.Fprintln(w, "- Reads are linearizable. The floor is one round trip, and two for a write through a follower.")
+	fmt.Fprintf(w, "- At %v, the independent requests at the leader have %v. The lowest and the highest round follow each median.\n", targetTrip, o.plan(true))
 	for _, trip := range []time.Duration{targetTrip, nearTrip} {
 		if err := inDirectory(o, func(dir string) error { return measureAtTrip(ctx, o, dir, trip, w) }); err != nil {
 			return err
@@ -83,13 +85,11 @@ func measureAtTrip(ctx context.Context, o options, dir string, trip time.Duratio
 		if !o.selects(fmt.Sprintf("%s, %v", row.name, trip)) {
 			continue
 		}
-		on := func(c farCluster) func() (float64, error) {
-			return func() (float64, error) {
-				took, err := row.median(ctx, c, o.round)
-				return float64(took) / float64(trip), err
-			}
-		}
-		trips, err := inTurn(o.rounds, on(systems[0]), on(systems[1]))
+		inREADME := trip == targetTrip && row.callers == 0 && !row.atFollower
+		trips, err := rounds.Take(o.plan(inREADME), len(systems), func(i int, length time.Duration) (float64, error) {
+			took, err := row.median(ctx, systems[i], length)
+			return float64(took) / float64(trip), err
+		})
 		if err != nil {
 			return fmt.Errorf("%s: %w", row.name, err)
 		}
@@ -98,18 +98,18 @@ func measureAtTrip(ctx context.Context, o options, dir string, trip time.Duratio
 	return nil
 }
 
-func (r distanceRow) line(trip time.Duration, ours, theirs float64) string {
+func (r distanceRow) line(trip time.Duration, ours, theirs rounds.Figures) string {
 	target, met := r.target, "yes"
 	if trip != targetTrip {
-		target = theirs
+		target = theirs.Median()
 	}
 	if target == 0 {
-		return fmt.Sprintf("| %s | %.2f | %.2f | | |", r.name, ours, theirs)
+		return fmt.Sprintf("| %s | %v | %v | | |", r.name, ours, theirs)
 	}
-	if ours > target {
+	if ours.Median() > target {
 		met = "**no**"
 	}
-	return fmt.Sprintf("| %s | %.2f | %.2f | %.2f | %s |", r.name, ours, theirs, target, met)
+	return fmt.Sprintf("| %s | %v | %v | %.2f | %s |", r.name, ours, theirs, target, met)
 }
 
 // median sends the row's requests for a while, and returns the median of their times.

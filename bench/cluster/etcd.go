@@ -11,7 +11,7 @@ import (
 	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
-func loadEtcd(ctx context.Context, server testbed.Endpoint) error {
+func loadEtcd(ctx context.Context, server testbed.Endpoint, keys int) error {
 	c, err := server.DialEtcd()
 	if err != nil {
 		return err
@@ -19,7 +19,7 @@ func loadEtcd(ctx context.Context, server testbed.Endpoint) error {
 	defer func() { _ = c.Close() }() // all requests were answered
 	value := strings.Repeat("x", valueBytes)
 	const batch = 100 // etcd takes at most 128 operations in a transaction
-	for first := 0; first < keyCount; first += batch {
+	for first := 0; first < keys; first += batch {
 		var puts []etcd.Op
 		for i := first; i < first+batch; i++ {
 			puts = append(puts, etcd.OpPut(key(i), value))
@@ -28,20 +28,20 @@ func loadEtcd(ctx context.Context, server testbed.Endpoint) error {
 			return err
 		}
 	}
-	return verifyEtcd(ctx, server)
+	return verifyEtcd(ctx, server, keys)
 }
 
-// verifyEtcd checks that etcd has keyCount keys. It does not check the length of the values:
+// verifyEtcd checks that etcd has so many keys. It does not check the length of the values:
 // etcdDriver does that when it reads them.
-func verifyEtcd(ctx context.Context, server testbed.Endpoint) error {
+func verifyEtcd(ctx context.Context, server testbed.Endpoint, keys int) error {
 	c, err := server.DialEtcd()
 	if err != nil {
 		return err
 	}
 	defer func() { _ = c.Close() }() // all requests were answered
 	all, err := c.Get(ctx, keyPrefix, etcd.WithPrefix(), etcd.WithCountOnly())
-	if err == nil && all.Count != keyCount {
-		err = fmt.Errorf("it has %d keys, want %d", all.Count, keyCount)
+	if err == nil && all.Count != int64(keys) {
+		err = fmt.Errorf("it has %d keys, want %d", all.Count, keys)
 	}
 	return err
 }

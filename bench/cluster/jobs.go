@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
@@ -13,7 +14,7 @@ import (
 // build if there is one.
 func measureJobs(ctx context.Context, o options, w io.Writer) error {
 	heading(ctx, o, w, "Jobs beside Redis")
-	if err := besideValkey(ctx, o, true, scriptTrials(ctx, o, 64), w); err != nil {
+	if err := besideValkey(ctx, o, true, scriptTrials(ctx, o, false, 64), w); err != nil {
 		return err
 	}
 	return inDirectory(o, func(dir string) error {
@@ -23,16 +24,16 @@ func measureJobs(ctx context.Context, o options, w io.Writer) error {
 		}
 		describeJobs(o, w, list)
 
-		trials := func() []trial {
-			return slices.Concat(scriptTrials(ctx, o, 1, 16, 64), independentTrials(ctx, o), []trial{idleTrial(ctx, o)})
+		trials := func(inREADME bool) []trial {
+			return slices.Concat(scriptTrials(ctx, o, inREADME, 1, 16, 64), independentTrials(ctx, o), []trial{idleTrial(ctx)})
 		}
-		if err := runTrials(ctx, o, list, trials(), "", w); err != nil || o.syncDelay == 0 {
+		if err := runTrials(ctx, o, list, trials(true), "", w); err != nil || o.syncDelay == 0 {
 			return err
 		}
 		if err := testbed.SlowSyncs(testbed.Always(o.syncDelay)); err != nil {
 			return err
 		}
-		return runTrials(ctx, o, list, trials(), fmt.Sprintf(", each sync %v longer", o.syncDelay), w)
+		return runTrials(ctx, o, list, trials(false), fmt.Sprintf(", each sync %v longer", o.syncDelay), w)
 	})
 }
 
@@ -43,21 +44,22 @@ func describeJobs(o options, w io.Writer, list []system) {
 		"A latency counts from the planned arrival.\n"+
 		aboutIdleWorkers(o)+
 		"- Clients connect and log in before a round begins.\n"+
-		"- A ratio is the median of the ratios of the rounds.\n\n")
+		"- Without slower syncs, the scripts have "+o.plan(true).String()+".\n"+
+		"- "+aboutRatios+"\n\n")
 	beginTable(w, list)
 }
 
 // scriptTrials returns a trial for each number of clients. Each client does one job after another.
-func scriptTrials(ctx context.Context, o options, clients ...int) (trials []trial) {
+func scriptTrials(ctx context.Context, o options, inREADME bool, clients ...int) (trials []trial) {
 	for _, n := range clients {
 		name := fmt.Sprintf("scripts, %d clients", n)
 		if n == 1 {
 			name = "scripts, 1 client"
 		}
-		trials = append(trials, trial{name: name, units: []string{"jobs/s", "leader's µs a job"}, run: func(c contender) ([]float64, error) {
+		trials = append(trials, trial{name: name, units: []string{"jobs/s", "leader's µs a job"}, plan: o.plan(inREADME), run: func(c contender, length time.Duration) ([]float64, error) {
 			var figures []float64
 			err := withQueue(ctx, c.server, func(request func(*conn) error) (err error) {
-				figures, err = c.rateAndCost(ctx, n, o.round, request)
+				figures, err = c.rateAndCost(ctx, n, length, request)
 				return err
 			})
 			return figures, err

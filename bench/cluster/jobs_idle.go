@@ -33,16 +33,16 @@ func aboutIdleWorkers(o options) string {
 		idleWorkers, idleRounds*o.round, jobsPerSecond, smallSetInterval)
 }
 
-func idleTrial(ctx context.Context, o options) trial {
-	run := func(c contender) ([]float64, error) {
+func idleTrial(ctx context.Context) trial {
+	run := func(c contender, length time.Duration) ([]float64, error) {
 		lone, err := smallSetsBeside(ctx, c.server, func() error {
-			time.Sleep(o.round)
+			time.Sleep(length)
 			return nil
 		})
 		if err != nil {
 			return nil, err
 		}
-		jobs, err := newIdleQueue().measure(ctx, c.server, idleRounds*o.round)
+		jobs, err := newIdleQueue().measure(ctx, c.server, idleRounds*length)
 		return []float64{jobs.p50Ms, jobs.p99Ms, lone.p50Ms, jobs.p50Ms / lone.p50Ms}, err
 	}
 	return trial{name: "from a push to an idle worker", units: []string{"median ms", "p99 ms", "lone SET, median ms", "commits"}, run: run}

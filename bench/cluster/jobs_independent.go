@@ -42,11 +42,11 @@ func independentTrial(ctx context.Context, o options, name string, with requests
 		}
 		return err
 	}
-	run := func(c contender) ([]float64, error) {
+	run := func(c contender, length time.Duration) ([]float64, error) {
 		var s sample
 		err := with(ctx, c.server, func(request func(*conn) error) error {
 			return withConns(ctx, c.server, independentClients, func(conns <-chan *conn) (err error) {
-				s, err = atRate(conns, perSecond, o.round, request)
+				s, err = atRate(conns, perSecond, length, request)
 				return err
 			})
 		})

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/bench/internal/rounds"
 	"github.com/raftcask/raftcask/bench/internal/testbed"
 	"github.com/raftcask/raftcask/internal/rig"
 )
@@ -24,10 +25,10 @@ func testRedis(t *testing.T) *testbed.Cluster {
 }
 
 func TestEachTrialOfJobsHasAFigureForEachUnit(t *testing.T) {
-	ctx, redis, o := t.Context(), testRedis(t).Leader, options{round: 20 * time.Millisecond}
+	ctx, redis, o := t.Context(), testRedis(t).Leader, options{rounds: 1, round: 20 * time.Millisecond}
 	all := []contender{{name: "Redis", server: redis.Endpoint(), pid: redis.PID()}}
-	for _, trial := range slices.Concat(scriptTrials(ctx, o, 4), independentTrials(ctx, o), []trial{idleTrial(ctx, o)}) {
-		figures, err := trial.takeTurns(all, 1)
+	for _, trial := range slices.Concat(scriptTrials(ctx, o, false, 4), independentTrials(ctx, o), []trial{idleTrial(ctx)}) {
+		figures, err := trial.takeTurns(all, o.plan(false))
 		if err != nil {
 			t.Fatalf("%s: %v", trial.name, err)
 		}
@@ -82,8 +83,8 @@ func TestJobThatReachesNoIdleWorkerIsNoticed(t *testing.T) {
 }
 
 func TestRatiosOfJobsCompareTheSameRound(t *testing.T) {
-	got := cells([][]float64{{100, 400, 300}, {50, 100, 150}}, []ratio{{of: 0, to: 1}})
-	if want := []string{"300", "100", "**2.00**"}; !slices.Equal(got, want) {
+	got := cells([]rounds.Figures{{100, 400, 300}, {50, 100, 150}}, []ratio{{of: 0, to: 1}})
+	if want := []string{"300", "100", "**2.00** (2.00–4.00)"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

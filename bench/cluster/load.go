@@ -14,7 +14,7 @@ func key(i int) string { return keyPrefix + strconv.Itoa(1e12 + i)[1:] }
 
 // load writes every key, so that each GET finds a value and each SET replaces one. Then it calls
 // verify.
-func load(ctx context.Context, server testbed.Endpoint) error {
+func load(ctx context.Context, server testbed.Endpoint, keys int) error {
 	c, err := dial(ctx, server)
 	if err != nil {
 		return err
@@ -22,7 +22,7 @@ func load(ctx context.Context, server testbed.Endpoint) error {
 	defer c.close()
 	value := strings.Repeat("x", valueBytes)
 	const batch = 500
-	for first := 0; first < keyCount; first += batch {
+	for first := 0; first < keys; first += batch {
 		for i := first; i < first+batch; i++ {
 			if err := c.send("SET", key(i), value); err != nil {
 				return err
@@ -34,21 +34,21 @@ func load(ctx context.Context, server testbed.Endpoint) error {
 			}
 		}
 	}
-	return verify(ctx, server)
+	return verify(ctx, server, keys)
 }
 
-// verify checks that the server has keyCount keys, and that a sample of them has values of the
+// verify checks that the server has so many keys, and that a sample of them has values of the
 // right size.
-func verify(ctx context.Context, server testbed.Endpoint) error {
+func verify(ctx context.Context, server testbed.Endpoint, keys int) error {
 	c, err := dial(ctx, server)
 	if err != nil {
 		return err
 	}
 	defer c.close()
-	if err := expect(strconv.Itoa(keyCount))(c.do("DBSIZE")); err != nil {
+	if err := expect(strconv.Itoa(keys))(c.do("DBSIZE")); err != nil {
 		return fmt.Errorf("DBSIZE: %w", err)
 	}
-	for i := 0; i < keyCount; i += 97 {
+	for i := 0; i < keys; i += 97 {
 		if err := expect(strconv.Itoa(valueBytes))(c.do("STRLEN", key(i))); err != nil {
 			return fmt.Errorf("STRLEN %s: %w", key(i), err)
 		}

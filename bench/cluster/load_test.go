@@ -11,10 +11,10 @@ import (
 func TestLoadedKeysAreChecked(t *testing.T) {
 	ctx, redis := t.Context(), testRedis(t)
 	server := redis.Leader.Endpoint()
-	if err := verify(ctx, server); err == nil || !strings.Contains(err.Error(), "DBSIZE") {
+	if err := verify(ctx, server, keyCount); err == nil || !strings.Contains(err.Error(), "DBSIZE") {
 		t.Fatalf("verify of an empty server: %v", err)
 	}
-	if err := load(ctx, server); err != nil {
+	if err := load(ctx, server, keyCount); err != nil {
 		t.Fatal(err)
 	}
 	workloads := []workload{
@@ -39,7 +39,7 @@ func TestLoadedKeysAreChecked(t *testing.T) {
 			t.Errorf("%s measured %+v", w, s)
 		}
 	}
-	if err := verify(ctx, server); err != nil {
+	if err := verify(ctx, server, keyCount); err != nil {
 		t.Errorf("the load generator writes other keys or values than were loaded: %v", err)
 	}
 
@@ -51,7 +51,7 @@ func TestLoadedKeysAreChecked(t *testing.T) {
 	if err := expect("OK")(c.do("SET", key(97), "short")); err != nil {
 		t.Fatal(err)
 	}
-	if err := verify(ctx, server); err == nil || !strings.Contains(err.Error(), key(97)) {
+	if err := verify(ctx, server, keyCount); err == nil || !strings.Contains(err.Error(), key(97)) {
 		t.Errorf("verify did not see a short value: %v", err)
 	}
 }

@@ -12,12 +12,14 @@
 //	make bench-collections VALKEY=/path/to/server  # also beside a Valkey that waits for two disks
 //	make bench-long                                # small writes beside one long command
 //	make bench-values                              # large values, also on slow disks
+//	make bench-soak                                # ten minutes of overwrites, beside etcd
 //	make bench-distance                            # nodes that are far apart, beside etcd
 //
 // All systems run on loopback at the same time, with the same keys. They are measured in turn,
 // round by round, so that a change in the machine's speed affects all of them. The report has the
-// median round of each system. Look at the ratios between the systems: the absolute numbers depend
-// on the machine.
+// median round of each system. The rows that the README quotes get five rounds of 5 s, after a
+// warm-up, unless -quick is set. Look at the ratios between the systems: the absolute numbers
+// depend on the machine.
 //
 // The result is printed, and replaces bench/results/compare.md and its plot, or the file with the
 // benchmark's name. If the data is on tmpfs, the name says so: compare-tmpfs.md.
@@ -33,10 +35,15 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"time"
 
+	"gonum.org/v1/plot"
+
+	"github.com/raftcask/raftcask/bench/internal/chart"
 	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/bench/internal/program"
+	"github.com/raftcask/raftcask/bench/internal/rounds"
 	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
@@ -56,10 +63,13 @@ type options struct {
 	port      int            // first port of raftcask; the other systems listen above it
 	rounds    int            // rounds per workload and system
 	round     time.Duration  // intended length of one round
+	quick     bool           // the README's rows get no more than the others
+	soak      time.Duration  // length of the long run of each system
 	syncDelay time.Duration  // added to each sync in the part with slow disks
 	large     int            // keys or members in the parts that measure size
 	only      *regexp.Regexp // selects rows of the comparison, the jobs and others; nil: all
 	chosen    *benchmark     // nil: the comparison
+	plots     *[]*plot.Plot  // where a chosen benchmark may put some
 }
 
 // benchmark is a measurement that replaces the comparison. Its name is also that of its flag, of
@@ -75,6 +85,7 @@ var benchmarks = []benchmark{
 	{"jobs", "job queues beside Redis", measureJobs},
 	{"values", "large values beside small writes, and on slow disks,", measureValues},
 	{"distance", "nodes that are far apart, beside etcd,", measureDistance},
+	{"soak", "overwrites in a long run, beside etcd,", measureSoak},
 }
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
@@ -91,10 +102,33 @@ func run(args []string, stdout, stderr io.Writer) int {
 // record runs a benchmark that prints its report, and writes the report to the result file too.
 func record(ctx context.Context, o options, stdout io.Writer, measure func(context.Context, options, io.Writer) error) error {
 	var text bytes.Buffer
-	if err := measure(ctx, o, io.MultiWriter(stdout, &text)); err != nil || o.out == "" {
+	o.plots = new([]*plot.Plot)
+	if err := measure(ctx, o, io.MultiWriter(stdout, &text)); err != nil {
 		return err
 	}
-	return os.WriteFile(o.out, text.Bytes(), 0o644)
+	return o.save(text.String(), *o.plots)
+}
+
+// save writes the result file, if the options name one, and any plots beside it.
+func (o *options) save(text string, plots []*plot.Plot) error {
+	if o.out == "" {
+		return nil
+	}
+	if err := machine.Save(o.out, text); err != nil || len(plots) == 0 {
+		return err
+	}
+	return chart.Save(o.plotFile(), plots...)
+}
+
+func (o *options) plotFile() string { return strings.TrimSuffix(o.out, ".md") + ".svg" }
+
+// plan returns the rounds of a row.
+func (o *options) plan(inREADME bool) rounds.Plan {
+	plan := rounds.Plan{Rounds: o.rounds, Length: o.round}
+	if inREADME && !o.quick {
+		return plan.AtLeast(rounds.Headline)
+	}
+	return plan
 }
 
 // resultName returns the name of the benchmark that the options select. A run in memory does not
@@ -125,6 +159,8 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs.StringVar(&o.out, "out", "", "result file (default results/compare.md, or the name of the benchmark; no compare.md with -before)")
 	fs.IntVar(&o.port, "port", 17379, "first port of raftcask; the other systems listen above it")
 	fs.IntVar(&o.rounds, "rounds", 3, "rounds per workload and system; the median counts")
+	fs.BoolVar(&o.quick, "quick", false, "measure the README's rows as briefly as the others; no result file unless -out names one")
+	fs.DurationVar(&o.soak, "soak-time", 10*time.Minute, "how long -soak runs each system")
 	fs.DurationVar(&o.syncDelay, "sync-delay", 2*time.Millisecond, "measure writes again with this delay added to each sync; 0: skip this part")
 	fs.IntVar(&o.large, "large", 1_000_000, "keys or members in the parts that measure size; a multiple of 100,000")
 	fs.Func("only", "measure only the rows of the comparison, of -jobs, -values, -long or -distance, whose name matches this `regexp`; no result file unless -out names one", func(s string) (err error) {
@@ -138,8 +174,8 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
-	if fs.NArg() > 0 || o.rounds < 1 || *seconds <= 0 || o.syncDelay < 0 || o.large < 1 || o.large%100_000 != 0 {
-		fmt.Fprintln(stderr, "bench: no arguments are taken; -rounds and -seconds must be positive, -sync-delay not negative, -large a multiple of 100,000")
+	if fs.NArg() > 0 || o.rounds < 1 || *seconds <= 0 || o.soak <= 0 || o.syncDelay < 0 || o.large < 1 || o.large%100_000 != 0 {
+		fmt.Fprintln(stderr, "bench: no arguments are taken; -rounds, -seconds and -soak-time must be positive, -sync-delay not negative, -large a multiple of 100,000")
 		return o, errors.New("bad arguments")
 	}
 	if o.chosen == nil && len(parts(o)) == 0 {
@@ -157,7 +193,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 			return o, err
 		}
 	}
-	if o.out == "" && o.only == nil && (o.before == "" || o.chosen != nil) {
+	if o.out == "" && o.only == nil && !o.quick && (o.before == "" || o.chosen != nil) {
 		o.out = filepath.Join("results", o.resultName()+".md")
 	}
 	return o, nil

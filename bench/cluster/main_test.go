@@ -4,6 +4,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,14 +17,15 @@ func TestMedianKeepsTheLatenciesOfItsRound(t *testing.T) {
 	}
 }
 
-func TestReportHasTheRatiosOfTheMedians(t *testing.T) {
+func TestReportHasTheRatiosOfTheRounds(t *testing.T) {
 	once := func(rate float64) []sample { return []sample{{rate, 1, 2, 0}} }
+	thrice := func(rate float64) []sample { return slices.Repeat(once(rate), 3) }
 	r := report{
 		options: options{rounds: 3, round: time.Second, out: filepath.Join(t.TempDir(), "x.md")},
 		systems: []system{{name: "raftcask"}, {name: "etcd"}, {name: "Redis"}},
 		parts: []measured{
 			{results: []result{
-				{workload{command: "set", clients: 1, pipeline: 1}, [][]sample{{{300, 3, 4, 0}, {500, 1, 1, 0}, {400, 1, 2, 0}}, once(200), once(1000)}},
+				{workload{command: "set", clients: 1, pipeline: 1}, [][]sample{{{300, 3, 4, 0}, {500, 1, 1, 0}, {400, 1, 2, 0}}, thrice(200), thrice(1000)}},
 				{workload{command: "set", clients: 64, pipeline: 16}, [][]sample{once(400), nil, once(1000)}},
 			}},
 			{part: part{note: "slow"}, results: []result{
@@ -40,9 +42,9 @@ func TestReportHasTheRatiosOfTheMedians(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		"| SET, 1 client | 400 | 200 | 1000 | **2.00** | **0.40** |",
+		"| SET, 1 client | 400 | 200 | 1000 | **2.00** (1.50–2.50) | **0.40** (0.30–0.50) |",
 		"| SET, 1 client | 1.00 / 2.00 | 1.00 / 2.00 | 1.00 / 2.00 |",
-		"| SET, 1 client | 300 500 400 | 200 | 1000 |",
+		"| SET, 1 client | 300 500 400 | 200 200 200 | 1000 1000 1000 |",
 		"| SET, 64 clients × pipeline 16 | 400 | – | 1000 | – | **0.40** |",
 		"| GET, 16 clients, slow | 400 | 100 | 400 | **4.00** | **1.00** |",
 	} {
@@ -50,7 +52,7 @@ func TestReportHasTheRatiosOfTheMedians(t *testing.T) {
 			t.Errorf("no line %q in\n%s", want, text)
 		}
 	}
-	if plot, err := os.ReadFile(r.plotFile()); err != nil || !strings.Contains(string(plot), "GET, slow") {
+	if plot, err := os.ReadFile(r.options.plotFile()); err != nil || !strings.Contains(string(plot), "GET, slow") {
 		t.Errorf("the plot: %v\n%s", err, plot)
 	}
 }
@@ -87,5 +89,26 @@ func TestMistakesOnTheCommandLineExitWith2(t *testing.T) {
 		if code := run(args, io.Discard, io.Discard); code != 2 {
 			t.Errorf("run(%q) = %d, want 2", args, code)
 		}
+	}
+}
+
+func TestRowsOfTheREADMEGetFiveRoundsOfFiveSeconds(t *testing.T) {
+	o, err := parse(nil, io.Discard)
+	if err != nil {
+		t.Fatal(err)
+	}
+	long := 0
+	for _, p := range parts(o) {
+		for _, w := range p.workloads {
+			if plan := o.plan(p.inREADME(w)); plan.Rounds >= 5 && plan.Length >= 5*time.Second && plan.WarmUp > 0 {
+				long++
+			}
+		}
+	}
+	if long != 10 {
+		t.Errorf("%d rows are measured at length, want SET and GET in five columns", long)
+	}
+	if o, err := parse([]string{"-quick"}, io.Discard); err != nil || o.out != "" || o.plan(true) != o.plan(false) {
+		t.Errorf("-quick writes %q, with %v: %v", o.out, o.plan(true), err)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftcask/raftcask/bench/internal/chart"
 	"github.com/raftcask/raftcask/bench/internal/machine"
+	"github.com/raftcask/raftcask/bench/internal/rounds"
 )
 
 // report is everything that the result file says.
@@ -35,15 +36,16 @@ func (r *report) markdown() string {
 	names := namesOf(r.systems)
 	fmt.Fprintf(&b, "# raftcask beside %s\n\n", strings.Join(names[1:], ", "))
 	if r.options.out != "" {
-		fmt.Fprintf(&b, "![requests per second](%s)\n\n", filepath.Base(r.plotFile()))
+		fmt.Fprintf(&b, "![requests per second](%s)\n\n", filepath.Base(r.options.plotFile()))
 	}
 	fmt.Fprintf(&b, "One load generator drives all systems, with a connection for each client unless a row says otherwise; for etcd it uses etcd's own library. "+
 		"All servers and the load generator share %d cores and one file system: %s.\n\n", runtime.NumCPU(), r.machine.Disk)
 	r.table(&b, " requests/s", columnsOf(r.systems), r.throughput)
 
 	fmt.Fprintf(&b, "\nHow it was measured:\n\n")
-	fmt.Fprintf(&b, "%v\n- All systems run at the same time and are measured in turn. The median of %d rounds of %v counts, with its latencies.\n",
-		r.machine, r.options.rounds, r.options.round)
+	fmt.Fprintf(&b, "%v\n- All systems run at the same time and are measured in turn. The median round counts, with its latencies. %s\n"+
+		"- Rows with only plain SETs or GETs at the leader, on lasting connections, have %v. The others have %v.\n",
+		r.machine, aboutRatios, r.options.plan(true), r.options.plan(false))
 	fmt.Fprintf(&b, "- %d keys of 16 bytes, values of %d bytes. Requests go to the leader unless a row says otherwise, reads are linearizable, and writes are synced before the answer.\n", keyCount, valueBytes)
 	describeSystems(&b, r.systems)
 	b.WriteString(aboutConnections)
@@ -57,16 +59,16 @@ func (r *report) markdown() string {
 	}
 
 	fmt.Fprintf(&b, "\n\nLatencies, p50 / p99 in ms:\n\n")
-	r.table(&b, "", names, each(func(rounds []sample) string {
-		m := median(rounds)
+	r.table(&b, "", names, each(func(samples []sample) string {
+		m := median(samples)
 		return fmt.Sprintf("%.2f / %.2f", m.p50Ms, m.p99Ms)
 	}))
 	fmt.Fprintf(&b, "\nThe leader's processor time for a request, in µs:\n\n")
-	r.table(&b, "", names, each(func(rounds []sample) string { return fmt.Sprintf("%.1f", median(rounds).leaderMicros) }))
+	r.table(&b, "", names, each(func(samples []sample) string { return fmt.Sprintf("%.1f", median(samples).leaderMicros) }))
 	fmt.Fprintf(&b, "\nEvery round, requests/s:\n\n")
-	r.table(&b, "", names, each(func(rounds []sample) string {
+	r.table(&b, "", names, each(func(samples []sample) string {
 		var all []string
-		for _, s := range rounds {
+		for _, s := range samples {
 			all = append(all, fmt.Sprintf("%.0f", s.opsPerSecond))
 		}
 		return strings.Join(all, " ")
@@ -90,10 +92,10 @@ func (r *report) table(b *strings.Builder, corner string, columns []string, cell
 func each(cell func([]sample) string) func([][]sample) []string {
 	return func(systems [][]sample) []string {
 		var cells []string
-		for _, rounds := range systems {
+		for _, samples := range systems {
 			text := "–"
-			if len(rounds) > 0 {
-				text = cell(rounds)
+			if len(samples) > 0 {
+				text = cell(samples)
 			}
 			cells = append(cells, text)
 		}
@@ -103,12 +105,12 @@ func each(cell func([]sample) string) func([][]sample) []string {
 
 // throughput returns the throughput of each system, and then the ratios.
 func (r *report) throughput(systems [][]sample) []string {
-	rate := func(rounds []sample) float64 { return median(rounds).opsPerSecond }
-	cells := each(func(rounds []sample) string { return fmt.Sprintf("%.0f", rate(rounds)) })(systems)
+	rate := func(s sample) float64 { return s.opsPerSecond }
+	cells := each(func(all []sample) string { return fmt.Sprintf("%.0f", rate(median(all))) })(systems)
 	for _, column := range ratiosOf(r.systems) {
 		text, of, to := "–", systems[column.of], systems[column.to]
 		if len(of) > 0 && len(to) > 0 {
-			text = fmt.Sprintf("**%.2f**", rate(of)/rate(to))
+			text = rounds.Of(of, rate).Over(rounds.Of(to, rate)).String()
 		}
 		cells = append(cells, text)
 	}
@@ -124,12 +126,9 @@ func (p part) suffix() string {
 	return ", " + p.note
 }
 
-func (r *report) plotFile() string { return strings.TrimSuffix(r.options.out, ".md") + ".svg" }
-
-// plot draws the throughput of SET and GET by the number of clients, one plot for each command and
+// plots draws the throughput of SET and GET by the number of clients, one plot for each command and
 // part.
-func (r *report) plot() error {
-	var plots []*plot.Plot
+func (r *report) plots() (plots []*plot.Plot, err error) {
 	for _, p := range r.parts {
 		for _, command := range []string{"set", "get"} {
 			var lines []chart.Line
@@ -149,15 +148,12 @@ func (r *report) plot() error {
 			}
 			one, err := chart.New(strings.ToUpper(command)+p.suffix(), "clients", "requests per second", lines)
 			if err != nil {
-				return err
+				return nil, err
 			}
 			plots = append(plots, one)
 		}
 	}
-	if len(plots) == 0 { // -only has left no two points of a line
-		return nil
-	}
-	return chart.Save(r.plotFile(), plots...)
+	return plots, nil
 }
 
 func ms(d time.Duration) string { return fmt.Sprintf("%.2f ms", float64(d)/float64(time.Millisecond)) }

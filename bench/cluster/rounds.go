@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
+	"github.com/raftcask/raftcask/bench/internal/rounds"
 	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
@@ -21,26 +22,15 @@ func heading(ctx context.Context, o options, w io.Writer, title string) {
 		title, machine.Describe(ctx, o.dir), o.rounds, o.round)
 }
 
-// inTurn takes each measurement once in each round, and returns the median of each.
-func inTurn(rounds int, measurements ...func() (float64, error)) ([]float64, error) {
-	all := make([][]float64, len(measurements))
-	for range rounds {
-		for i, measure := range measurements {
-			figure, err := measure()
-			if err != nil {
-				return nil, err
-			}
-			all[i] = append(all[i], figure)
-		}
-	}
-	medians := make([]float64, len(all))
-	for i := range all {
-		medians[i] = middle(all[i])
-	}
-	return medians, nil
-}
+const aboutRatios = "A ratio is the median of the ratios of the rounds, with the lowest and the highest one."
 
-func middle(figures []float64) float64 { return slices.Sorted(slices.Values(figures))[len(figures)/2] }
+// number leaves out the decimals of a large figure.
+func number(figure float64) string {
+	if figure >= 100 {
+		return fmt.Sprintf("%.0f", figure)
+	}
+	return fmt.Sprintf("%.2f", figure)
+}
 
 func millis(d time.Duration) float64 { return d.Seconds() * 1000 }
 
@@ -161,7 +151,7 @@ func smallSetsBeside(ctx context.Context, server testbed.Endpoint, work func() e
 // delay returns the median time in ms from the answer to a write until a waiting client has heard
 // of it. It is negative if the client hears first.
 func delay(write, hear func() error) (float64, error) {
-	var delays []float64
+	var delays rounds.Figures
 	for range 200 {
 		var heardAt time.Time
 		heard := make(chan error, 1)
@@ -176,5 +166,5 @@ func delay(write, hear func() error) (float64, error) {
 		}
 		delays = append(delays, millis(heardAt.Sub(answered)))
 	}
-	return middle(delays), nil
+	return delays.Median(), nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/bench/internal/testbed"
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // The user of a secured system has only the keys with these prefixes.
@@ -30,8 +31,8 @@ const (
 type system struct {
 	name, about string
 	setup       testbed.Options
-	load        func(ctx context.Context, server testbed.Endpoint) error
-	verify      func(ctx context.Context, server testbed.Endpoint) error
+	load        func(ctx context.Context, server testbed.Endpoint, keys int) error
+	verify      func(ctx context.Context, server testbed.Endpoint, keys int) error
 	connect     connector
 }
 
@@ -49,14 +50,10 @@ func systems(ctx context.Context, o options, dir string) ([]system, error) {
 	if o.before != "" {
 		return lineUp(ctx, o, dir)
 	}
-	return lineUp(ctx, o, dir, system{
-		name: "etcd", about: machine.Output(ctx, o.etcd, "--version") + "; three nodes at its own settings, with a quota of 8 GiB",
-		setup: testbed.Options{System: testbed.Etcd, Bin: o.etcd, Dir: filepath.Join(dir, "etcd")},
-		load:  loadEtcd, verify: verifyEtcd, connect: connectEtcd,
-	}, redisSystem(ctx, dir, 0), system{
+	return lineUp(ctx, o, dir, etcdSystem(ctx, o.etcd, dir), redisSystem(ctx, dir, 0), system{
 		name: waitingRedis, about: "the same Redis with two replicas, which have the same settings; `WAIT 1` is sent with each write, transaction or pipeline. " +
 			"It waits until a replica has received the write, and Redis elects no new primary by itself",
-		setup: testbed.Options{System: testbed.Redis, Bin: "redis-server", Dir: filepath.Join(dir, "replicated")},
+		setup: testbed.Options{System: testbed.Redis, Bin: "redis-server", Debian13: true, Dir: filepath.Join(dir, "replicated")},
 		load:  load, verify: verify, connect: connectWaiting,
 	})
 }
@@ -71,7 +68,7 @@ func lineUp(ctx context.Context, o options, dir string, peers ...system) ([]syst
 	}
 	list := slices.Concat(secured(builds...), secured(peers...), bareBuilds)
 	for i := range list {
-		if _, err := exec.LookPath(list[i].setup.Bin); err != nil {
+		if _, err := exec.LookPath(list[i].setup.Bin); err != nil && !list[i].setup.Debian13 {
 			return nil, fmt.Errorf("%w (make builds and installs what a benchmark needs)", err)
 		}
 		list[i].setup.Port = o.port + i*testbed.Ports
@@ -114,10 +111,23 @@ func raftcaskSystem(ctx context.Context, name, bin, dir string, port int) system
 	}
 }
 
+func etcdSystem(ctx context.Context, bin, dir string) system {
+	return system{
+		name: "etcd", about: machine.Output(ctx, bin, "--version") + "; three nodes at its own settings, with a quota of 8 GiB",
+		setup: testbed.Options{System: testbed.Etcd, Bin: bin, Dir: filepath.Join(dir, "etcd")},
+		load:  loadEtcd, verify: verifyEtcd, connect: connectEtcd,
+	}
+}
+
+func redisVersion(ctx context.Context) string {
+	command := rig.Debian13("redis-server", "--version")
+	return machine.Output(ctx, command[0], command[1:]...)
+}
+
 func redisSystem(ctx context.Context, dir string, port int) system {
 	return system{
-		name: "Redis", about: machine.Output(ctx, "redis-server", "--version") + "; one node, `appendonly yes`, `appendfsync always`, no RDB saves",
-		setup: testbed.Options{System: testbed.Redis, Bin: "redis-server", Dir: filepath.Join(dir, "redis"), Port: port, Single: true},
+		name: "Redis", about: redisVersion(ctx) + "; one node, `appendonly yes`, `appendfsync always`, no RDB saves",
+		setup: testbed.Options{System: testbed.Redis, Bin: "redis-server", Debian13: true, Dir: filepath.Join(dir, "redis"), Port: port, Single: true},
 		load:  load, verify: verify, connect: connectRedis,
 	}
 }

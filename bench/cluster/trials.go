@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -9,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/raftcask/raftcask/bench/internal/rounds"
 	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
@@ -24,10 +26,12 @@ type contender struct {
 type trial struct {
 	name  string
 	units []string
+	// plan, if set, replaces the rounds of the options.
+	plan rounds.Plan
 	// prepare, if set, runs once before the rounds.
 	prepare func(all []contender) error
 	// run takes one round, and returns a figure for each unit.
-	run func(c contender) ([]float64, error)
+	run func(c contender, length time.Duration) ([]float64, error)
 }
 
 // beginTable writes the head of the table whose rows runTrials writes.
@@ -58,7 +62,7 @@ func runTrials(ctx context.Context, o options, list []system, trials []trial, su
 		all = append(all, contender{name: s.name, server: c.Leader.Endpoint(), pid: c.Leader.PID(), waits: s.name == waitingValkey})
 	}
 	for _, t := range trials {
-		figures, err := t.takeTurns(all, o.rounds)
+		figures, err := t.takeTurns(all, cmp.Or(t.plan, o.plan(false)))
 		if err != nil {
 			return fmt.Errorf("%s%s: %w", t.name, suffix, err)
 		}
@@ -75,46 +79,35 @@ func runTrials(ctx context.Context, o options, list []system, trials []trial, su
 }
 
 // takeTurns returns the figures by unit, contender and round.
-func (t trial) takeTurns(all []contender, rounds int) ([][][]float64, error) {
+func (t trial) takeTurns(all []contender, plan rounds.Plan) ([][]rounds.Figures, error) {
 	if t.prepare != nil {
 		if err := t.prepare(all); err != nil {
 			return nil, err
 		}
 	}
-	figures := make([][][]float64, len(t.units))
+	results, err := rounds.Take(plan, len(all), func(i int, length time.Duration) ([]float64, error) {
+		got, err := t.run(all[i], length)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", all[i].name, err)
+		}
+		return got, nil
+	})
+	figures := make([][]rounds.Figures, len(t.units))
 	for unit := range figures {
-		figures[unit] = make([][]float64, len(all))
-	}
-	for round := range rounds {
-		for turn := range all {
-			i := (round + turn) % len(all) // nobody is always first
-			got, err := t.run(all[i])
-			if err != nil {
-				return nil, fmt.Errorf("%s: %w", all[i].name, err)
-			}
-			for unit, figure := range got {
-				figures[unit][i] = append(figures[unit][i], figure)
-			}
+		for _, result := range results {
+			figures[unit] = append(figures[unit], rounds.Of(result, func(got []float64) float64 { return got[unit] }))
 		}
 	}
-	return figures, nil
+	return figures, err
 }
 
 // cells returns the median round of each contender, and then the ratios.
-func cells(contenders [][]float64, ratios []ratio) (texts []string) {
-	for _, rounds := range contenders {
-		figure, digits := middle(rounds), 2
-		if figure >= 100 {
-			digits = 0
-		}
-		texts = append(texts, fmt.Sprintf("%.*f", digits, figure))
+func cells(contenders []rounds.Figures, ratios []ratio) (texts []string) {
+	for _, figures := range contenders {
+		texts = append(texts, number(figures.Median()))
 	}
 	for _, r := range ratios {
-		var rounds []float64
-		for i, figure := range contenders[r.of] {
-			rounds = append(rounds, figure/contenders[r.to][i])
-		}
-		texts = append(texts, fmt.Sprintf("**%.2f**", middle(rounds)))
+		texts = append(texts, contenders[r.of].Over(contenders[r.to]).String())
 	}
 	return texts
 }

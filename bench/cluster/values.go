@@ -38,7 +38,7 @@ func measureValues(ctx context.Context, o options, w io.Writer) error {
 		describeValues(o, w, list)
 		var trials []trial
 		for _, kilobytes := range []int{500, 600, 2000, 7000} {
-			trials = append(trials, largeTrial(ctx, o, kilobytes))
+			trials = append(trials, largeTrial(ctx, kilobytes))
 		}
 		if err := runTrials(ctx, o, list, trials, "", w); err != nil {
 			return err
@@ -53,14 +53,14 @@ func describeValues(o options, w io.Writer, list []system) {
 		"or when it has its last answer. These rounds are %d times as long, and their first value does not count.\n",
 		largeKeys, valueBytes, smallSetInterval, largeRounds)
 	fmt.Fprintf(w, "- Values for each sync are those acknowledged in %v, on average over %v, after %v of the same load.\n"+
-		"- A ratio is the median of the ratios of the rounds.\n\n", slowSync, countedSyncs*slowSync, warmUpSyncs*slowSync)
+		"- "+aboutRatios+"\n\n", slowSync, countedSyncs*slowSync, warmUpSyncs*slowSync)
 	beginTable(w, list)
 }
 
 // largeTrial measures one writer of large values, and the small SETs beside it.
-func largeTrial(ctx context.Context, o options, kilobytes int) trial {
+func largeTrial(ctx context.Context, kilobytes int) trial {
 	set := largeSets(1000 * kilobytes)
-	run := func(c contender) ([]float64, error) {
+	run := func(c contender, length time.Duration) ([]float64, error) {
 		writer, err := dial(ctx, c.server)
 		if err != nil {
 			return nil, err
@@ -72,7 +72,7 @@ func largeTrial(ctx context.Context, o options, kilobytes int) trial {
 				return err
 			}
 			large, err = runClients(1, func() ([]time.Duration, error) {
-				return during(largeRounds*o.round, func() error { return set(writer) })
+				return during(largeRounds*length, func() error { return set(writer) })
 			})
 			return err
 		})
@@ -110,7 +110,7 @@ func onSlowDisks(ctx context.Context, o options, w io.Writer) error {
 func bulkTrial(ctx context.Context, syncTime time.Duration) trial {
 	set := largeSets(bulkBytes)
 	from, to := warmUpSyncs*syncTime, (warmUpSyncs+countedSyncs)*syncTime
-	run := func(c contender) ([]float64, error) {
+	run := func(c contender, _ time.Duration) ([]float64, error) {
 		var stored atomic.Int64
 		began := sync.OnceValue(time.Now)
 		s, err := c.saturate(ctx, bulkWriters, to, func(writer *conn) error {

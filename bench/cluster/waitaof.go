@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/bench/internal/testbed"
@@ -71,13 +72,13 @@ func collectionTrials(ctx context.Context, o options) []trial {
 	const bitmapBits = 20_000_000
 	members := o.large / 10
 	set := func() []string { return []string{"SET", key(rand.IntN(members)), job[:valueBytes]} }
-	trials := []trial{commandTrial(ctx, o, "SET", 64, set)}
+	trials := []trial{commandTrial(ctx, "SET", 64, set)}
 	for _, c := range collections {
-		t := commandTrial(ctx, o, fmt.Sprintf("%s, %d members", c.about, members), 64, func() []string { return c.next(members) })
+		t := commandTrial(ctx, fmt.Sprintf("%s, %d members", c.about, members), 64, func() []string { return c.next(members) })
 		t.prepare = onEach(func(server testbed.Endpoint) error { return c.grow(ctx, server, 0, members) })
 		trials = append(trials, t)
 	}
-	setBit := commandTrial(ctx, o, "SETBIT in 2.5 MB", 16, func() []string {
+	setBit := commandTrial(ctx, "SETBIT in 2.5 MB", 16, func() []string {
 		return []string{"SETBIT", "bitmap", strconv.Itoa(rand.IntN(bitmapBits)), "1"}
 	})
 	setBit.prepare = onEach(func(server testbed.Endpoint) error { // no piece is missing
@@ -85,7 +86,7 @@ func collectionTrials(ctx context.Context, o options) []trial {
 			return []string{"SET", "u1", strconv.Itoa(1000 * i), "1"}
 		})
 	})
-	return append(trials, commandTrial(ctx, o, "SET", 16, set), setBit)
+	return append(trials, commandTrial(ctx, "SET", 16, set), setBit)
 }
 
 func onEach(prepare func(server testbed.Endpoint) error) func(all []contender) error {
@@ -98,11 +99,13 @@ func onEach(prepare func(server testbed.Endpoint) error) func(all []contender) e
 }
 
 // commandTrial measures the commands that next returns.
-func commandTrial(ctx context.Context, o options, name string, clients int, next func() []string) trial {
+func commandTrial(ctx context.Context, name string, clients int, next func() []string) trial {
 	request := func(c *conn) error {
 		_, err := c.ask(next()...)
 		return err
 	}
-	run := func(c contender) ([]float64, error) { return c.rateAndCost(ctx, clients, o.round, request) }
+	run := func(c contender, length time.Duration) ([]float64, error) {
+		return c.rateAndCost(ctx, clients, length, request)
+	}
 	return trial{name: fmt.Sprintf("%s, %d clients", name, clients), units: []string{"requests/s", "leader's µs a request"}, run: run}
 }

@@ -8,8 +8,9 @@ import (
 func TestEachTrialOfCollectionsRuns(t *testing.T) {
 	redis := testRedis(t).Leader
 	all := []contender{{name: "Redis", server: redis.Admin(redis.Addr()), pid: redis.PID()}}
-	for _, trial := range collectionTrials(t.Context(), options{round: 20 * time.Millisecond, large: 10_000}) {
-		if _, err := trial.takeTurns(all, 1); err != nil {
+	o := options{rounds: 1, round: 20 * time.Millisecond, large: 10_000}
+	for _, trial := range collectionTrials(t.Context(), o) {
+		if _, err := trial.takeTurns(all, o.plan(false)); err != nil {
 			t.Errorf("%s: %v", trial.name, err)
 		}
 	}

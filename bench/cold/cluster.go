@@ -2,8 +2,6 @@ package main
 
 import (
 	"errors"
-	"fmt"
-	"strings"
 
 	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
@@ -20,13 +18,4 @@ func (c cluster) evict() (err error) {
 		err = errors.Join(err, evict(n.PID(), n.Dir))
 	}
 	return err
-}
-
-// metric returns 0 if the node does not report the metric.
-func metric(n *testbed.Node, name string) (value float64) {
-	text, _ := n.Get("/metrics")
-	_, text, _ = strings.Cut(text, "\n"+name)
-	_, text, _ = strings.Cut(text, " ")
-	_, _ = fmt.Sscan(text, &value)
-	return value
 }

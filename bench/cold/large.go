@@ -142,7 +142,7 @@ func (l *large) returningFollower(ctx context.Context) (string, error) {
 		return "", err
 	}
 	err := l.AwaitReady(ctx)
-	return fmt.Sprintf("%.1f | %t", time.Since(began).Seconds(), metric(node, "raftcask_snapshots_adopted_total") > 0), err
+	return fmt.Sprintf("%.1f | %t", time.Since(began).Seconds(), node.Metric("raftcask_snapshots_adopted_total") > 0), err
 }
 
 func (l *large) backup(ctx context.Context) (string, error) {

@@ -157,7 +157,7 @@ func (m *rates) round(ctx context.Context, r row, c cluster, users []int, s *sam
 		return err
 	}
 	const processorTime = "process_cpu_seconds_total"
-	used, reads, began := metric(c.Leader, processorTime), m.volume.reads(), time.Now()
+	used, reads, began := c.Leader.Metric(processorTime), m.volume.reads(), time.Now()
 	var rate, result float64
 	load := func() (err error) {
 		rate, err = m.load(ctx, r, c, users)
@@ -172,7 +172,7 @@ func (m *rates) round(ctx context.Context, r row, c cluster, users []int, s *sam
 	took := time.Since(began).Seconds()
 	s.results = append(s.results, result)
 	s.reads = append(s.reads, (m.volume.reads()-reads)/took)
-	s.micros = append(s.micros, 1e6*(metric(c.Leader, processorTime)-used)/(rate*took))
+	s.micros = append(s.micros, 1e6*(c.Leader.Metric(processorTime)-used)/(rate*took))
 	return err
 }
 

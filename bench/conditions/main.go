@@ -25,6 +25,7 @@ import (
 
 	"github.com/redis/go-redis/v9/logging"
 
+	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/bench/internal/program"
 	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
@@ -118,7 +119,7 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 		fmt.Fprint(stdout, list)
 	}
 	if o.save {
-		failures = append(failures, os.WriteFile(o.Out, []byte(page), 0o644))
+		failures = append(failures, machine.Save(o.Out, page))
 	}
 	return errors.Join(failures...)
 }

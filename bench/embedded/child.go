@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -78,40 +79,59 @@ func valueOf(n int) []byte {
 	return random[at : at+valueBytes]
 }
 
+// briefly returns the length of a warm-up, and of a measurement that the README does not quote.
+func briefly(length time.Duration) time.Duration { return length / 5 }
+
 func runPhase(e engine, phase, dir string, keys int, length time.Duration) (figures, error) {
 	switch phase {
 	case phaseLoad:
-		return load(e, dir, keys)
+		return load(e, dir, keys, length)
 	case phaseMap:
-		f, err := load(engine{open: openMapped}, dir, keys)
+		f, err := load(engine{open: openMapped}, dir, keys, briefly(length))
 		return figures{MappedPutPerSecond: f.PutPerSecond}, err
 	case phaseFloor:
-		f, err := measureFloors(dir, keys, length/3)
+		f, err := measureFloors(dir, keys, briefly(length)/2)
 		return figures{Floors: f}, err
 	case phaseRead:
 		return read(e, dir, keys, length)
 	case phaseSync1:
-		return syncOne(e, dir, length)
+		return syncOne(e, dir, briefly(length))
 	case phaseSync:
 		return syncMany(e, dir, length)
 	}
 	return figures{}, fmt.Errorf("no phase %q", phase)
 }
 
-func load(e engine, dir string, keys int) (figures, error) {
-	s, err := e.open(dir, false)
+// load fills new stores until the puts have taken a time, after a smaller store that does not
+// count. The last one stays open: the function child kills the process.
+func load(e engine, dir string, keys int, length time.Duration) (figures, error) {
+	s, _, err := fill(e, dir, keys/10)
+	puts, putTime := 0, time.Duration(0)
+	for err == nil && putTime < length {
+		if err := errors.Join(s.close(), os.RemoveAll(dir)); err != nil {
+			return figures{}, err
+		}
+		var took time.Duration
+		s, took, err = fill(e, dir, keys)
+		puts, putTime = puts+keys, putTime+took
+	}
+	return figures{PutPerSecond: float64(puts) / putTime.Seconds()}, err
+}
+
+// fill opens a new store, and returns how long the puts took.
+func fill(e engine, dir string, keys int) (s store, took time.Duration, err error) {
+	s, err = e.open(dir, false)
 	if err != nil {
-		return figures{}, err
+		return nil, 0, err
 	}
 	began := time.Now()
 	key := make([]byte, 0, 16)
 	for n := range keys {
 		if err := s.put(keyOf(key, n), valueOf(n)); err != nil {
-			return figures{}, fmt.Errorf("put %d: %w", n, err)
+			return nil, 0, fmt.Errorf("put %d: %w", n, err)
 		}
 	}
-	// The store stays open: the function child kills the process.
-	return figures{PutPerSecond: rate(keys, began)}, nil
+	return s, time.Since(began), nil
 }
 
 func rate(n int, since time.Time) float64 { return float64(n) / time.Since(since).Seconds() }
@@ -134,7 +154,7 @@ func read(e engine, dir string, keys int, length time.Duration) (f figures, err 
 	f.OpenSeconds = time.Since(began).Seconds()
 	f.MemoryPerKey = float64(resident()-before) / float64(keys)
 
-	for n := range keys {
+	for n := range keys { // also the warm-up
 		if v, err := s.get(keyOf(nil, n), nil); err == nil && string(v) == string(valueOf(n)) {
 			continue
 		}
@@ -145,10 +165,10 @@ func read(e engine, dir string, keys int, length time.Duration) (f figures, err 
 	}
 	f.GetPerSecond, f.GetAllocs, err = reads(s, keys, 1, length, false)
 	if err == nil {
-		f.Get2PerSecond, _, err = reads(s, keys, 2, length, false)
+		f.Get2PerSecond, _, err = reads(s, keys, 2, briefly(length), false)
 	}
 	if err == nil && e.takesBuffer {
-		f.GetIntoPerSecond, f.GetIntoAllocs, err = reads(s, keys, 1, length, true)
+		f.GetIntoPerSecond, f.GetIntoAllocs, err = reads(s, keys, 1, briefly(length), true)
 	}
 	return f, errors.Join(err, s.close())
 }
@@ -246,25 +266,30 @@ func syncMany(e engine, dir string, length time.Duration) (f figures, err error)
 	if err != nil {
 		return f, err
 	}
+	var puts atomic.Int64
+	put := func() error {
+		n := int(puts.Add(1))
+		return s.put(keyOf(nil, n), valueOf(n))
+	}
+	_, err = callRate(syncWriters, briefly(length), put)
+	if err == nil {
+		f.Synced64PerSecond, err = callRate(syncWriters, length, put)
+	}
+	return f, errors.Join(err, s.close())
+}
+
+// callRate lets goroutines make calls for a time, and returns the calls a second.
+func callRate(goroutines int, length time.Duration, call func() error) (float64, error) {
 	var done atomic.Int64
-	var failed atomic.Pointer[error]
-	var group sync.WaitGroup
-	began := time.Now()
-	for w := range syncWriters {
-		group.Go(func() {
-			for n := w; time.Since(began) < length; n += syncWriters {
-				if err := s.put(keyOf(nil, n), valueOf(n)); err != nil {
-					failed.Store(&err)
-					return
-				}
-				done.Add(1)
+	var all sync.WaitGroup
+	errs, began := make([]error, goroutines), time.Now()
+	for g := range goroutines {
+		all.Go(func() {
+			for ; errs[g] == nil && time.Since(began) < length; done.Add(1) {
+				errs[g] = call()
 			}
 		})
 	}
-	group.Wait()
-	f.Synced64PerSecond = rate(int(done.Load()), began)
-	if e := failed.Load(); e != nil {
-		err = *e
-	}
-	return f, errors.Join(err, s.close())
+	all.Wait()
+	return rate(int(done.Load()), began), cmp.Or(errs...)
 }

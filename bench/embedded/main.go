@@ -2,7 +2,7 @@
 // Go.
 //
 //	make bench-embedded                              # from the root of the repository
-//	cd bench && go run ./embedded -rounds 3          # steadier figures
+//	cd bench && go run ./embedded -rounds 1 -seconds 1 -out /tmp/embedded.md   # a quick look
 //
 // Every phase of every store runs in a process of its own, so that its memory can be measured. The
 // process that loads the keys is killed, so that the next one opens the store after an unclean
@@ -31,6 +31,7 @@ import (
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/bench/internal/program"
+	"github.com/raftcask/raftcask/bench/internal/rounds"
 )
 
 type options struct {
@@ -40,7 +41,7 @@ type options struct {
 	rounds int
 	// release is the earlier one that the engine is compared with, if any.
 	release string
-	length  time.Duration // of a timed phase
+	length  time.Duration // of a phase that the README quotes; see briefly
 }
 
 func main() {
@@ -61,9 +62,9 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs.StringVar(&o.dir, "dir", ".", "where the data directories are made: the disk to measure")
 	fs.StringVar(&o.out, "out", "results/embedded.md", "result file")
 	fs.IntVar(&o.keys, "keys", 1_000_000, "keys in each store")
-	fs.IntVar(&o.rounds, "rounds", 1, "rounds; the median counts, or the higher figure of two rounds")
+	fs.IntVar(&o.rounds, "rounds", rounds.Headline.Rounds, "rounds; the median counts, or the higher figure of two rounds")
 	fs.StringVar(&o.release, "release", "", "an earlier release whose puts and gets are compared, such as 0.11")
-	seconds := fs.Float64("seconds", 2, "length of a timed phase")
+	seconds := fs.Float64("seconds", rounds.Headline.Length.Seconds(), "length of a timed phase; those that the README does not quote take a fifth of it")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
@@ -104,11 +105,8 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 		return err
 	}
 	r.more = updates + release
-	if err := r.write(); err != nil {
-		return fmt.Errorf("write the result: %w", err)
-	}
-	fmt.Fprint(stdout, "\n", r.markdown(), "\nwritten to ", o.out, "\n")
-	return nil
+	fmt.Fprint(stdout, "\n", r.markdown())
+	return machine.Save(o.out, r.markdown())
 }
 
 // phases returns what a store does in each round.

@@ -1,15 +1,12 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
-	"os"
-	"path/filepath"
 	"runtime"
-	"slices"
 	"strings"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
+	"github.com/raftcask/raftcask/bench/internal/rounds"
 )
 
 // report is everything that the result file says.
@@ -39,13 +36,13 @@ func (f *figures) merge(g figures) {
 }
 
 // whatCounts returns the sentence of the report that explains the result of median.
-func whatCounts(rounds int) string {
+func whatCounts(n int) string {
 	switch {
-	case rounds == 1:
+	case n == 1:
 		return "there is one round"
-	case rounds == 2:
+	case n == 2:
 		return "each figure is the higher one of the two rounds, by itself"
-	case rounds%2 == 0:
+	case n%2 == 0:
 		return "each figure is the higher one of the two rounds in the middle, by itself"
 	}
 	return "the median round counts, each figure by itself"
@@ -57,27 +54,12 @@ func (r *report) median(engine string) (m figures) {
 	if len(r.rounds[engine]) == 0 {
 		return m
 	}
-	middle := func(of func(*figures) float64) float64 {
-		var all []float64
-		for i := range r.rounds[engine] {
-			all = append(all, of(&r.rounds[engine][i]))
-		}
-		slices.SortFunc(all, cmp.Compare)
-		return all[len(all)/2]
-	}
+	middle := func(of func(figures) float64) float64 { return rounds.Of(r.rounds[engine], of).Median() }
 	for i, figure := range m.each() {
-		*figure = middle(func(f *figures) float64 { return *f.each()[i] })
+		*figure = middle(func(f figures) float64 { return *f.each()[i] })
 	}
-	m.Lost = int(middle(func(f *figures) float64 { return float64(f.Lost) }))
+	m.Lost = int(middle(func(f figures) float64 { return float64(f.Lost) }))
 	return m
-}
-
-// write makes the result file.
-func (r *report) write() error {
-	if err := os.MkdirAll(filepath.Dir(r.options.out), 0o755); err != nil {
-		return err
-	}
-	return os.WriteFile(r.options.out, []byte(r.markdown()), 0o644)
 }
 
 func (r *report) markdown() string {
@@ -86,6 +68,8 @@ func (r *report) markdown() string {
 	fmt.Fprintln(&b, r.machine)
 	fmt.Fprintf(&b, "- Keys of 16 bytes, values of %d random bytes. Each phase of each store runs in a process of its own, after a sync of everything that earlier phases wrote; the stores take turns; %s.\n", valueBytes, whatCounts(r.options.rounds))
 	fmt.Fprintf(&b, "- pogreb v0.10.2, pebble v2.1.7 and rosedb v2.4.0 have their defaults. Each store has %d keys; %s.\n", r.options.keys, runtime.Version())
+	fmt.Fprintf(&b, "- There are %d rounds. Synced puts and transactions of %d writers, unsynced puts, and the gets of one goroutine take at least %v each, after a warm-up. The rest takes about %v. "+
+		"Unsynced puts fill new stores until the time is over. A ratio is the median of the ratios of the rounds, with the lowest and the highest one.\n", r.options.rounds, syncWriters, r.options.length, briefly(r.options.length))
 	r.ratios(&b)
 	r.table(&b)
 	return b.String() + r.more
@@ -94,27 +78,29 @@ func (r *report) markdown() string {
 // ratios writes each of our rates beside that of the fastest other store, and beside its floor.
 func (r *report) ratios(b *strings.Builder) {
 	ours := r.median(engines[0].name)
-	put := func(f figures) float64 { return f.PutPerSecond }
+	put, synced := func(f figures) float64 { return f.PutPerSecond }, func(f figures) float64 { return f.Synced64PerSecond }
+	get, get2 := func(f figures) float64 { return f.GetPerSecond }, func(f figures) float64 { return f.Get2PerSecond }
 	b.WriteString("\nA floor is the same work without a store: a write call that appends a key and a value to a file; one write and one fdatasync for the keys and values of all writers; a copy of a random value from an array in memory.\n\n")
 	b.WriteString("| rate | raftcask, per second | the fastest other | raftcask, × that | floor | raftcask, × the floor |\n|---|---:|---|---:|---:|---:|\n")
 	for _, row := range []struct {
-		what        string
-		ours, floor float64
-		of          func(figures) float64
+		what         string
+		floor        float64
+		ours, theirs func(figures) float64
 	}{
-		{fmt.Sprintf("synced puts, %d writers", syncWriters), ours.Synced64PerSecond, ours.Floors.Synced, func(f figures) float64 { return f.Synced64PerSecond }},
-		{"unsynced puts", ours.PutPerSecond, ours.Floors.Append, put},
-		{"unsynced puts, `MapWrites`", ours.MappedPutPerSecond, ours.Floors.Append, put},
-		{"gets, 1 goroutine", ours.GetPerSecond, ours.Floors.Read, func(f figures) float64 { return f.GetPerSecond }},
-		{"gets, 2 goroutines", ours.Get2PerSecond, ours.Floors.Read2, func(f figures) float64 { return f.Get2PerSecond }},
+		{fmt.Sprintf("synced puts, %d writers", syncWriters), ours.Floors.Synced, synced, synced},
+		{"unsynced puts", ours.Floors.Append, put, put},
+		{"unsynced puts, `MapWrites`", ours.Floors.Append, func(f figures) float64 { return f.MappedPutPerSecond }, put},
+		{"gets, 1 goroutine", ours.Floors.Read, get, get},
+		{"gets, 2 goroutines", ours.Floors.Read2, get2, get2},
 	} {
 		name, best := "", 0.0
 		for _, e := range engines[1:] {
-			if v := row.of(r.median(e.name)); v > best {
+			if v := row.theirs(r.median(e.name)); v >= best {
 				name, best = e.name, v
 			}
 		}
-		fmt.Fprintf(b, "| %s | %.0f | %s, %.0f | **%.2f** | %.0f | %.2f |\n", row.what, row.ours, name, best, row.ours/best, row.floor, row.ours/row.floor)
+		ratio := rounds.Of(r.rounds[engines[0].name], row.ours).Over(rounds.Of(r.rounds[name], row.theirs))
+		fmt.Fprintf(b, "| %s | %.0f | %s, %.0f | %v | %.0f | %.2f |\n", row.what, row.ours(ours), name, best, ratio, row.floor, row.ours(ours)/row.floor)
 	}
 	fmt.Fprintf(b, "| synced puts, 1 writer | %.0f | | | %.0f | %.2f |\n", ours.SyncedPerSecond, ours.RawPerSecond, ours.SyncedPerSecond/ours.RawPerSecond)
 	fmt.Fprintf(b, "\nAfter a SIGKILL, raftcask opens in %.2f s, takes %.0f bytes of memory for a key, and has lost %d keys.\n", ours.OpenSeconds, ours.MemoryPerKey, ours.Lost)

@@ -1,15 +1,12 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"path/filepath"
-	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -17,6 +14,7 @@ import (
 
 	"github.com/raftcask/raftcask/bench/internal/earlier"
 	"github.com/raftcask/raftcask/bench/internal/program"
+	"github.com/raftcask/raftcask/bench/internal/rounds"
 	"github.com/raftcask/raftcask/bitcask"
 )
 
@@ -65,40 +63,33 @@ func compareUpdates(work string, o options) (text string, err error) {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\nSynced transactions that read and write one of %d keys, beside bbolt v1.4.3 with its defaults. Its `Batch` waits 10 ms for others to share a sync.\n\n", updatedKeys)
 	b.WriteString("| goroutines | raftcask's `Update`/s | bbolt's `Update`/s | bbolt's `Batch`/s | raftcask, × bbolt's `Update` |\n|---|---:|---:|---:|---:|\n")
+	plan := rounds.Plan{Rounds: o.rounds, Length: o.length, WarmUp: briefly(o.length)}
 	for _, goroutines := range []int{1, syncWriters} {
-		rates := make([][]float64, len(updaters))
-		for turn := range o.rounds * len(updaters) {
-			i := turn % len(updaters)
-			perSecond, err := updaters[i].rate(goroutines, o.length)
-			if err != nil {
-				return "", err
+		rates, err := rounds.Take(plan, len(updaters), func(i int, length time.Duration) (float64, error) {
+			if inREADME := goroutines > 1 && i < 2; !inREADME {
+				length = briefly(length)
 			}
-			rates[i] = append(rates[i], perSecond)
+			return updaters[i].rate(goroutines, length)
+		})
+		if err != nil {
+			return "", err
 		}
-		middle := func(i int) float64 { return slices.Sorted(slices.Values(rates[i]))[o.rounds/2] }
-		ratio, target := middle(0)/middle(1), ""
+		middle := func(i int) float64 { return rounds.Figures(rates[i]).Median() }
+		ratio, target := rounds.Figures(rates[0]).Over(rates[1]), ""
 		if goroutines > 1 {
-			target = fmt.Sprintf(" (target 5: %s)", program.Verdict(ratio >= 5))
+			target = fmt.Sprintf("; target 5: %s", program.Verdict(ratio.Median() >= 5))
 		}
-		fmt.Fprintf(&b, "| %d | %.0f | %.0f | %.0f | **%.2f**%s |\n", goroutines, middle(0), middle(1), middle(2), ratio, target)
+		fmt.Fprintf(&b, "| %d | %.0f | %.0f | %.0f | %v%s |\n", goroutines, middle(0), middle(1), middle(2), ratio, target)
 	}
 	return b.String(), nil
 }
 
 func (update updater) rate(goroutines int, length time.Duration) (float64, error) {
-	var done atomic.Int64
-	var all sync.WaitGroup
-	errs, began := make([]error, goroutines), time.Now()
-	for g := range goroutines {
-		all.Go(func() {
-			for errs[g] == nil && time.Since(began) < length {
-				n := int(done.Add(1))
-				errs[g] = update(keyOf(nil, n%updatedKeys), valueOf(n))
-			}
-		})
-	}
-	all.Wait()
-	return rate(int(done.Load()), began), cmp.Or(errs...)
+	var calls atomic.Int64
+	return callRate(goroutines, length, func() error {
+		n := int(calls.Add(1))
+		return update(keyOf(nil, n%updatedKeys), valueOf(n))
+	})
 }
 
 // compareRelease returns the section of the report on an earlier release.
@@ -106,13 +97,13 @@ func compareRelease(ctx context.Context, work string, o options) (string, error)
 	if o.release == "" {
 		return "", nil
 	}
-	const rounds = 9
-	now, before, err := earlier.Compare(ctx, o.release, work, rounds)
+	const turns = 9
+	now, before, err := earlier.Compare(ctx, o.release, work, turns)
 	if err != nil {
 		return "", err
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "\nBeside release %s: calls of one goroutine in a second of processor time, without syncs, as the median of %d rounds in turns.\n\n", o.release, rounds)
+	fmt.Fprintf(&b, "\nBeside release %s: calls of one goroutine in a second of processor time, without syncs, as the median of %d rounds in turns.\n\n", o.release, turns)
 	b.WriteString("| | now | before | ratio (target 0.97) |\n|---|---:|---:|---:|\n")
 	row := func(what string, now, before float64) {
 		fmt.Fprintf(&b, "| %s | %.0f | %.0f | **%.2f**: %s |\n", what, now, before, now/before, program.Verdict(now/before >= 0.97))

@@ -17,12 +17,22 @@ type cluster struct {
 	client *etcd.Client
 }
 
-func startCluster(ctx context.Context, o options, system testbed.System) (*cluster, error) {
-	name, bin, port := "raftcask", o.raftcask, o.port
-	if system == testbed.Etcd {
-		name, bin, port = "etcd", o.etcd, o.port+testbed.Ports
+// The names of the systems.
+const (
+	ours    = "raftcask"
+	theirs  = "etcd"
+	earlier = "before"
+)
+
+func startCluster(ctx context.Context, o options, name string) (*cluster, error) {
+	setup := testbed.Options{Bin: o.raftcask, Dir: filepath.Join(o.dir, name), Port: o.port}
+	switch name {
+	case theirs:
+		setup.System, setup.Bin, setup.Port = testbed.Etcd, o.etcd, o.port+testbed.Ports
+	case earlier:
+		setup.Bin, setup.Port = o.before, o.port+2*testbed.Ports
 	}
-	nodes, err := testbed.Start(ctx, testbed.Options{System: system, Bin: bin, Dir: filepath.Join(o.dir, name), Port: port})
+	nodes, err := testbed.Start(ctx, setup)
 	if err != nil {
 		return nil, err
 	}

@@ -14,8 +14,6 @@ import (
 
 	etcd "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
-
-	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
 // The etcd that moves has so many leases, and so many writers, each of which rests after a put.
@@ -27,13 +25,13 @@ const (
 )
 
 // measureMove moves an etcd that is in use into raftcask.
-func measureMove(ctx context.Context, o options, text *strings.Builder) error {
-	from, err := startCluster(ctx, o, testbed.Etcd)
+func measureMove(ctx context.Context, o options, text io.Writer) error {
+	from, err := startCluster(ctx, o, theirs)
 	if err != nil {
 		return err
 	}
 	defer from.stop()
-	to, err := startCluster(ctx, o, testbed.Raftcask)
+	to, err := startCluster(ctx, o, ours)
 	if err != nil {
 		return err
 	}
@@ -61,7 +59,7 @@ func measureMove(ctx context.Context, o options, text *strings.Builder) error {
 		return err
 	}
 	ready := time.Since(began)
-	time.Sleep(o.each)
+	time.Sleep(o.plan.Length)
 
 	stop()
 	began, err = time.Now(), writers.Wait()
@@ -78,7 +76,7 @@ func measureMove(ctx context.Context, o options, text *strings.Builder) error {
 		return fmt.Errorf("verify: %w\n%s", err, out)
 	}
 	usage, _ := move.ProcessState.SysUsage().(*syscall.Rusage)
-	fmt.Fprintf(text, "`import --follow` moves %d keys of %d bytes and %d leases from three members of etcd to three nodes. `verify` passes afterwards.\n\n",
+	fmt.Fprintf(text, "\n`import --follow` moves %d keys of %d bytes and %d leases from three members of etcd to three nodes. `verify` passes afterwards.\n\n",
 		o.moveKeys, moveValueBytes, moveLeases)
 	fmt.Fprintf(text, "| | |\n|---|---:|\n| puts a second in etcd meanwhile | %.0f |\n| copying and comparing, until `ready` | %.1f s |\n", writes, ready.Seconds())
 	fmt.Fprintf(text, "| the pause, from stopping the writers until a put in raftcask is answered | %.2f s |\n| most memory of the command | %d MiB |\n",

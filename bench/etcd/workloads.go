@@ -1,11 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -13,6 +13,7 @@ import (
 	etcd "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/raftcask/raftcask/bench/internal/rounds"
 	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
@@ -25,19 +26,24 @@ const (
 
 type workload struct {
 	name string
-	run  func(context.Context, *cluster, options) (float64, error)
+	// prepare writes the keys, and connects the clients. These end with ctx.
+	prepare func(context.Context, *cluster, options) (round, error)
+	once    bool
 }
 
+// round runs a workload for a time, and returns its figure.
+type round func(length time.Duration) (float64, error)
+
 var workloads = []workload{
-	{"updates a second (compare and put, 1 KiB), 64 callers on one connection", updates(1)},
-	{"the same, a connection each", updates(callers)},
-	{"linearizable gets a second, 64 callers on one connection", gets},
-	{"keys a second in lists of 10,000, in pages of 500", lists},
-	{"events a second to 1,000 watchers on 10 connections", events},
-	{"µs from the start of a put to its event at a single watcher, median", eventDelay},
-	{"puts a second beside 3,000 clients with an idle watch, 64 callers", idle(3000, 1)},
-	{"the same beside 50,000 idle prefixes on one stream", idle(1, 50_000)},
-	{"longest pause of writes while history is given back, in ms", pause},
+	{name: "updates a second (compare and put, 1 KiB), 64 callers on one connection", prepare: updates(1)},
+	{name: "the same, a connection each", prepare: updates(callers)},
+	{name: "linearizable gets a second, 64 callers on one connection", prepare: gets},
+	{name: "keys a second in lists of 10,000, in pages of 500", prepare: lists},
+	{name: "events a second to 1,000 watchers on 10 connections", prepare: events},
+	{name: "µs from the start of a put to its event at a single watcher, median", prepare: eventDelay},
+	{name: "puts a second beside 3,000 clients with an idle watch, 64 callers", prepare: idle(3000, 1)},
+	{name: "the same beside 50,000 idle prefixes on one stream", prepare: idle(1, 50_000)},
+	{name: "longest pause of writes while history is given back, in ms", prepare: pause, once: true},
 }
 
 // value cannot be compressed.
@@ -66,6 +72,11 @@ func rate(ctx context.Context, n int, d time.Duration, do func(caller int) error
 	return float64(done.Load()) / time.Since(began).Seconds(), err
 }
 
+// calls returns a round that is rate.
+func calls(ctx context.Context, n int, do func(caller int) error) round {
+	return func(length time.Duration) (float64, error) { return rate(ctx, n, length, do) }
+}
+
 // connect returns n clients of the leader, which end with ctx.
 func connect(ctx context.Context, c *cluster, n int) (clients []*etcd.Client, err error) {
 	for range n {
@@ -83,16 +94,11 @@ func connect(ctx context.Context, c *cluster, n int) (clients []*etcd.Client, er
 }
 
 // updates is what Kubernetes sends to change an object.
-func updates(connections int) func(context.Context, *cluster, options) (float64, error) {
-	return func(ctx context.Context, c *cluster, o options) (float64, error) {
-		ctx, cancel := context.WithCancel(ctx)
-		defer cancel()
+func updates(connections int) func(context.Context, *cluster, options) (round, error) {
+	return func(ctx context.Context, c *cluster, _ options) (round, error) {
 		clients, err := connect(ctx, c, connections)
-		if err != nil {
-			return 0, err
-		}
 		revisions, object := make([]int64, callers), value(1<<10)
-		return rate(ctx, callers, o.each, func(i int) error {
+		return calls(ctx, callers, func(i int) error {
 			key := fmt.Sprintf("/update/%d/%d", connections, i)
 			r, err := clients[i%connections].Txn(ctx).If(etcd.Compare(etcd.ModRevision(key), "=", revisions[i])).
 				Then(etcd.OpPut(key, object)).Else(etcd.OpGet(key)).Commit()
@@ -103,7 +109,7 @@ func updates(connections int) func(context.Context, *cluster, options) (float64,
 				return errors.New("a comparison has failed")
 			}
 			return nil
-		})
+		}), err
 	}
 }
 
@@ -124,70 +130,74 @@ func (c *cluster) fill(ctx context.Context, prefix string, puts, keys, valueByte
 	return all.Wait()
 }
 
-func gets(ctx context.Context, c *cluster, o options) (float64, error) {
-	if err := c.fill(ctx, "/list/", listKeys, listKeys, 1<<10); err != nil {
-		return 0, err
-	}
-	return rate(ctx, callers, o.each, func(int) error {
+func gets(ctx context.Context, c *cluster, _ options) (round, error) {
+	return calls(ctx, callers, func(int) error {
 		r, err := c.client.Get(ctx, fmt.Sprintf("/list/%08d", rand.IntN(listKeys)))
 		if err == nil && len(r.Kvs) != 1 {
 			err = errors.New("a key is missing")
 		}
 		return err
-	})
+	}), c.fill(ctx, "/list/", listKeys, listKeys, 1<<10)
 }
 
-// lists reads the keys of gets, as Kubernetes does: all pages at the revision of the first.
-func lists(ctx context.Context, c *cluster, o options) (float64, error) {
-	perSecond, err := rate(ctx, 1, o.each, func(int) error {
+// lists reads as Kubernetes does: all pages at the revision of the first.
+func lists(ctx context.Context, c *cluster, _ options) (round, error) {
+	list := func(int) error {
 		from, revision := "/list/", int64(0)
 		for range listKeys / pageKeys {
 			r, err := c.client.Get(ctx, from, etcd.WithRange("/list0"), etcd.WithLimit(pageKeys), etcd.WithRev(revision))
 			if err != nil || len(r.Kvs) != pageKeys {
 				return errors.Join(errors.New("a page is short"), err)
 			}
-			from, revision = string(r.Kvs[pageKeys-1].Key)+"\x00", r.Header.Revision
+			from, revision = string(r.Kvs[pageKeys-1].Key)+"\x00", cmp.Or(revision, r.Header.Revision)
 		}
 		return nil
-	})
-	return perSecond * listKeys, err
+	}
+	return func(length time.Duration) (float64, error) {
+		perSecond, err := rate(ctx, 1, length, list)
+		return perSecond * listKeys, err
+	}, c.fill(ctx, "/list/", listKeys, listKeys, 1<<10)
 }
 
 // eventDelay has one put in flight at a time.
-func eventDelay(ctx context.Context, c *cluster, o options) (float64, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+func eventDelay(ctx context.Context, c *cluster, _ options) (round, error) {
 	responses := c.client.Watch(ctx, "/single", etcd.WithCreatedNotify())
-	<-responses
-	var delays []time.Duration
-	_, err := rate(ctx, 1, o.each, func(int) error {
-		began, put := time.Now(), make(chan error, 1)
-		go func() {
-			_, err := c.client.Put(ctx, "/single", "value")
-			if put <- err; err != nil {
-				cancel() // no event will come
+	created := <-responses
+	return func(length time.Duration) (float64, error) {
+		var delays rounds.Figures
+		_, err := rate(ctx, 1, length, func(int) error {
+			began, put := time.Now(), make(chan error, 1)
+			failed, fail := context.WithCancel(ctx)
+			defer fail()
+			go func() {
+				_, err := c.client.Put(ctx, "/single", "value")
+				if put <- err; err != nil {
+					fail() // no event will come
+				}
+			}()
+			var r etcd.WatchResponse
+			select {
+			case r = <-responses:
+			case <-failed.Done():
 			}
-		}()
-		if r := <-responses; len(r.Events) != 1 {
-			return errors.Join(errors.New("an event is missing"), r.Err(), <-put)
+			if len(r.Events) != 1 {
+				return errors.Join(errors.New("an event is missing"), r.Err(), <-put)
+			}
+			delays = append(delays, float64(time.Since(began).Microseconds()))
+			return <-put
+		})
+		if err != nil || len(delays) == 0 {
+			return 0, cmp.Or(err, ctx.Err())
 		}
-		delays = append(delays, time.Since(began))
-		return <-put
-	})
-	if err != nil {
-		return 0, err
-	}
-	slices.Sort(delays)
-	return float64(delays[len(delays)/2].Microseconds()), nil
+		return delays.Median(), nil
+	}, created.Err()
 }
 
 // events counts until every watcher has had every put of eight writers.
-func events(ctx context.Context, c *cluster, o options) (float64, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+func events(ctx context.Context, c *cluster, _ options) (round, error) {
 	clients, err := connect(ctx, c, 10)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	var received, written atomic.Int64
 	for i := range watchers {
@@ -199,45 +209,45 @@ func events(ctx context.Context, c *cluster, o options) (float64, error) {
 			}
 		}()
 	}
-	began, object := time.Now(), value(256)
-	_, err = rate(ctx, 8, o.each, func(i int) error {
-		for written.Load()-received.Load()/watchers > 200 && time.Since(began) < o.each { // so that the end comes soon
-			time.Sleep(time.Millisecond)
+	object := value(256)
+	return func(length time.Duration) (float64, error) {
+		received.Store(0)
+		written.Store(0)
+		began := time.Now()
+		_, err := rate(ctx, 8, length, func(i int) error {
+			for written.Load()-received.Load()/watchers > 200 && time.Since(began) < length { // so that the end comes soon
+				time.Sleep(time.Millisecond)
+			}
+			written.Add(1)
+			_, err := c.client.Put(ctx, fmt.Sprint("/event/", i), object)
+			return err
+		})
+		if err != nil {
+			return 0, err
 		}
-		written.Add(1)
-		_, err := c.client.Put(ctx, fmt.Sprint("/event/", i), object)
-		return err
-	})
-	if err != nil {
-		return 0, err
-	}
-	err = c.await(ctx, func() error {
-		if missing := written.Load()*watchers - received.Load(); missing != 0 {
-			return fmt.Errorf("%d events are missing", missing)
-		}
-		return nil
-	})
-	return float64(received.Load()) / time.Since(began).Seconds(), err
+		err = c.await(ctx, func() error {
+			if missing := written.Load()*watchers - received.Load(); missing != 0 {
+				return fmt.Errorf("%d events are missing", missing)
+			}
+			return nil
+		})
+		return float64(received.Load()) / time.Since(began).Seconds(), err
+	}, nil
 }
 
 // idle measures puts beside clients that watch prefixes which nobody writes.
-func idle(clients, prefixes int) func(context.Context, *cluster, options) (float64, error) {
-	return func(ctx context.Context, c *cluster, o options) (float64, error) {
-		ctx, cancel := context.WithCancel(ctx)
-		defer cancel()
+func idle(clients, prefixes int) func(context.Context, *cluster, options) (round, error) {
+	return func(ctx context.Context, c *cluster, _ options) (round, error) {
 		var all errgroup.Group
 		all.SetLimit(callers)
 		for i := range clients {
 			all.Go(func() error { return watchQuietly(ctx, c, fmt.Sprint("/quiet/", i, "/"), prefixes) })
 		}
-		if err := all.Wait(); err != nil {
-			return 0, err
-		}
 		object := value(256)
-		return rate(ctx, callers, o.each, func(i int) error {
+		return calls(ctx, callers, func(i int) error {
 			_, err := c.client.Put(ctx, fmt.Sprint("/busy/", i), object)
 			return err
-		})
+		}), all.Wait()
 	}
 }
 
@@ -267,9 +277,13 @@ func watchQuietly(ctx context.Context, c *cluster, prefix string, watches int) e
 
 // pause writes while the history is compacted and each node is defragmented, until the leader's
 // files have shrunk by half of the history.
-func pause(ctx context.Context, c *cluster, o options) (float64, error) {
+func pause(ctx context.Context, c *cluster, o options) (round, error) {
+	return func(time.Duration) (float64, error) { return c.longestPause(ctx, o.historyMiB) }, nil
+}
+
+func (c *cluster) longestPause(ctx context.Context, historyMiB int) (float64, error) {
 	const valueBytes = 16 << 10
-	if err := c.fill(ctx, "/history/", o.historyMiB*(1<<20/valueBytes), 1000, valueBytes); err != nil {
+	if err := c.fill(ctx, "/history/", historyMiB*(1<<20/valueBytes), 1000, valueBytes); err != nil {
 		return 0, err
 	}
 	before, err := c.client.Status(ctx, c.Leader.EtcdAddr)
@@ -277,7 +291,7 @@ func pause(ctx context.Context, c *cluster, o options) (float64, error) {
 		return 0, err
 	}
 	freed := make(chan error, 1)
-	go func() { freed <- c.giveBack(ctx, before.Header.Revision, before.DbSize-int64(o.historyMiB)<<19) }()
+	go func() { freed <- c.giveBack(ctx, before.Header.Revision, before.DbSize-int64(historyMiB)<<19) }()
 	longest, last := time.Duration(0), time.Now()
 	for len(freed) == 0 {
 		if _, err := c.client.Put(ctx, "/pause", "v"); err == nil { // a failure is part of a pause

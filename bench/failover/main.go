@@ -32,6 +32,7 @@ import (
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/bench/internal/program"
+	"github.com/raftcask/raftcask/bench/internal/rounds"
 	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
@@ -39,9 +40,8 @@ const (
 	writers    = 8
 	valueBytes = 256
 	keyCount   = 10_000 // per writer
-	// warmUp is how long the writers run before the fault. aftermath is how long they go on when
-	// they are served again, so that a second gap would show.
-	warmUp    = 400 * time.Millisecond
+	// aftermath is how long the writers go on when they are served again, so that a second gap
+	// would show.
 	aftermath = 200 * time.Millisecond
 )
 
@@ -105,7 +105,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs.StringVar(&o.out, "out", filepath.Join("results", "failover.md"), "result file")
 	fs.IntVar(&o.port, "port", 18379, "the first of the ports that the nodes take")
 	chosen := fs.String("parts", "raftcask,etcd/kill,sdk/freeze", "what to measure: systems, or parts such as etcd/kill")
-	fs.IntVar(&o.runs, "runs", 9, "runs of each part")
+	fs.IntVar(&o.runs, "runs", rounds.Headline.Rounds, "runs of each part")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
@@ -210,7 +210,7 @@ func strike(ctx context.Context, c *testbed.Cluster, p part) (g gap, err error) 
 		return gap{}, err
 	}
 	defer func() { err = errors.Join(err, load.close()) }()
-	if err := errors.Join(load.awaitWrite(ctx), sleep(ctx, warmUp)); err != nil {
+	if err := errors.Join(load.awaitWrite(ctx), sleep(ctx, rounds.Headline.Length)); err != nil {
 		return gap{}, err
 	}
 	if err := c.AwaitReady(ctx); err != nil {

@@ -39,9 +39,9 @@ func TestReportTellsWhetherTheTargetsAreMet(t *testing.T) {
 	}
 	text := r.markdown()
 	for _, want := range []string{
-		"| kill -9 | raftcask | 20 | **21 ms** | 38 ms | 40 ms | 10 | 60 ms / 200 ms: met |",
-		"| kill -9 | etcd | 20 | **10500 ms** | 19000 ms | 20000 ms | 10 |  |",
-		"| frozen | raftcask | 20 | **525 ms** | 950 ms | 1000 ms | 10 | 700 ms / 900 ms: missed |",
+		"| kill -9 | raftcask | 20 | **21 ms** | 2 ms | 38 ms | 40 ms | 10 | 60 ms / 200 ms: met |",
+		"| kill -9 | etcd | 20 | **10500 ms** | 1000 ms | 19000 ms | 20000 ms | 10 |  |",
+		"| frozen | raftcask | 20 | **525 ms** | 50 ms | 950 ms | 1000 ms | 10 | 700 ms / 900 ms: missed |",
 		"| 1 of 8 locks lost: missed; 2.00 × plain, at most 1.2: missed |",
 	} {
 		if !strings.Contains(text, want) {

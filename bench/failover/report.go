@@ -3,14 +3,13 @@ package main
 import (
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/bench/internal/program"
+	"github.com/raftcask/raftcask/bench/internal/rounds"
 )
 
 type report struct {
@@ -30,7 +29,7 @@ func (r *report) markdown() string {
 	fmt.Fprintf(&b, "# For how long nobody can write\n\n")
 	fmt.Fprintf(&b, "%v\n- Three nodes run on loopback, with their default timeouts.\n", r.machine)
 	fmt.Fprintf(&b, "  %d plain clients write %d-byte values without a pause, each through one of the nodes that do not lead. A gap is the longest\n", writers, valueBytes)
-	fmt.Fprintf(&b, "  time between two acknowledged writes of any client. To be cut off, the nodes reach each other through a proxy.\n")
+	fmt.Fprintf(&b, "  time between two acknowledged writes of any client. Each fault comes after %v of writes. To be cut off, the nodes reach each other through a proxy.\n", rounds.Headline.Length)
 	fmt.Fprintf(&b, "- raftcask: `%s`, with go-redis.\n", r.versions["raftcask"])
 	if slices.ContainsFunc(r.rows, func(r row) bool { return r.system == sdk }) {
 		fmt.Fprintf(&b, "- sdk: the same nodes. Each writer has a Go SDK, which writes to the leader, and %d further clients hold a lock of %v each.\n", lockCount, lockTTL)
@@ -38,8 +37,8 @@ func (r *report) markdown() string {
 	if v, ok := r.versions["etcd"]; ok {
 		fmt.Fprintf(&b, "- etcd: `%s`, with its own client, which gives up a write after %v and sends the next. These are its errors.\n", v, etcdWriteTimeout)
 	}
-	b.WriteString("\n| the leader | system | runs | gap, median | p95 | longest | errors | target |\n")
-	b.WriteString("|---|---|---:|---:|---:|---:|---:|---|\n")
+	b.WriteString("\n| the leader | system | runs | gap, median | shortest | p95 | longest | errors | target |\n")
+	b.WriteString("|---|---|---:|---:|---:|---:|---:|---:|---|\n")
 	for _, row := range r.rows {
 		b.WriteString(row.markdown(r.plainMedian(row.fault)))
 	}
@@ -78,8 +77,8 @@ func (r *row) markdown(plain time.Duration) string {
 	case r.median > 0:
 		target = fmt.Sprintf("%d ms: %s", r.median.Milliseconds(), program.Verdict(middle <= r.median))
 	}
-	return fmt.Sprintf("| %s | %s | %d | **%d ms** | %d ms | %d ms | %d | %s |\n", r.fault.title, r.system, len(sorted),
-		middle.Milliseconds(), nineteenth.Milliseconds(), sorted[len(sorted)-1].Milliseconds(), failed, target)
+	return fmt.Sprintf("| %s | %s | %d | **%d ms** | %d ms | %d ms | %d ms | %d | %s |\n", r.fault.title, r.system, len(sorted),
+		middle.Milliseconds(), sorted[0].Milliseconds(), nineteenth.Milliseconds(), sorted[len(sorted)-1].Milliseconds(), failed, target)
 }
 
 func sortedGaps(gaps []gap) []time.Duration {
@@ -109,11 +108,8 @@ func every(gaps []gap) string {
 func (r *report) write(stdout io.Writer) error {
 	text := r.markdown()
 	fmt.Fprint(stdout, "\n", text)
-	if err := os.MkdirAll(filepath.Dir(r.options.out), 0o755); err != nil {
-		return fmt.Errorf("write the result: %w", err)
-	}
-	if err := os.WriteFile(r.options.out, []byte(text), 0o644); err != nil {
-		return fmt.Errorf("write the result: %w", err)
+	if err := machine.Save(r.options.out, text); err != nil {
+		return err
 	}
 	fmt.Fprintln(stdout, "\nwritten to", r.options.out)
 	return nil

@@ -113,9 +113,6 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 			fmt.Fprint(stdout, f.row())
 		}
 	}
-	if err := r.write(); err != nil {
-		return fmt.Errorf("write the result: %w", err)
-	}
-	fmt.Fprint(stdout, "\n", r.markdown(), "\nwritten to ", o.out, "\n")
-	return nil
+	fmt.Fprint(stdout, "\n", r.markdown())
+	return machine.Save(o.out, r.markdown())
 }

@@ -2,8 +2,6 @@ package main
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -17,13 +15,6 @@ type report struct {
 	machine   machine.Machine
 	latencies []*latencies
 	spaces    []*spaces
-}
-
-func (r *report) write() error {
-	if err := os.MkdirAll(filepath.Dir(r.options.out), 0o755); err != nil {
-		return err
-	}
-	return os.WriteFile(r.options.out, []byte(r.markdown()), 0o644)
 }
 
 func (r *report) markdown() string {

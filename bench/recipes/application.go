@@ -29,7 +29,7 @@ type application struct {
 	name    string
 	log     string // the file with its standard error
 	process *rig.Process
-	pauses  map[string]time.Duration // the longest for each fault
+	pauses  map[string][]time.Duration // by fault, the longest of each round
 
 	mu      sync.Mutex
 	last    time.Time     // of the latest success
@@ -91,10 +91,11 @@ func (a *application) takePause() time.Duration {
 	return longest
 }
 
-// recordPause blames a fault for the pauses so far. It returns an error if one was too long.
+// recordPause blames a round of a fault for the pauses so far. It returns an error if one was too
+// long.
 func (a *application) recordPause(fault string) error {
 	pause := a.takePause()
-	a.pauses[fault] = max(a.pauses[fault], pause)
+	a.pauses[fault] = append(a.pauses[fault], pause)
 	if pause > maxPause {
 		return fmt.Errorf("%s paused for %.1f s, the limit is %v", a.name, pause.Seconds(), maxPause)
 	}

@@ -39,6 +39,7 @@ const (
 type drill struct {
 	manual   manual
 	bin, dir string
+	rounds   int // of each fault
 	progress io.Writer
 
 	network      *netns.Network
@@ -241,7 +242,7 @@ func (d *drill) environment(g *generation) []string {
 }
 
 func (d *drill) startApplication(g *generation, r recipe, as role, index int) (*application, error) {
-	a := &application{recipe: r, role: as, name: fmt.Sprintf("%s-%s%d", r.name, as, index+1), pauses: map[string]time.Duration{}}
+	a := &application{recipe: r, role: as, name: fmt.Sprintf("%s-%s%d", r.name, as, index+1), pauses: map[string][]time.Duration{}}
 	a.log = filepath.Join(g.dir, a.name+".log")
 	log, err := os.Create(a.log)
 	if err != nil {

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/raftcask/raftcask/bench/internal/rounds"
 	"github.com/raftcask/raftcask/bench/internal/testbed"
 	"github.com/raftcask/raftcask/internal/rig"
 )
@@ -13,7 +15,7 @@ import (
 // graceTime lets replies and messages from before an event arrive. They do not show a recovery.
 const graceTime = 2 * time.Second
 
-// faults each hit all nodes in turn. So each client loses its Sentinel, endpoint or backend,
+// faults hit another node in each round. So each client loses its Sentinel, endpoint or backend,
 // whichever one it has chosen.
 var faults = []struct {
 	name   string
@@ -21,26 +23,35 @@ var faults = []struct {
 }{
 	{"killed leader", (*drill).kill},
 	{"silent machine", (*drill).silence},
-	{"rolling restart", (*drill).restart},
+	{"rolling restart", (*drill).restartFrom},
 }
 
 func (d *drill) injectFaults(ctx context.Context) error {
 	for _, f := range faults {
-		for _, n := range d.cluster.Nodes {
+		for round := range d.rounds {
+			n := d.cluster.Nodes[round%len(d.cluster.Nodes)]
 			fmt.Fprintf(d.progress, "%s %s: %s\n", time.Now().Format(time.TimeOnly), f.name, n.ID)
-			if err := f.inject(d, ctx, n); err != nil {
+			err := d.takeRound(ctx, f.name, func() error { return f.inject(d, ctx, n) })
+			if err != nil {
 				return fmt.Errorf("%s, %s: %w", f.name, n.ID, err)
 			}
 		}
-		err := d.awaitClients(ctx, graceTime)
-		for _, a := range d.applications {
-			err = errors.Join(err, a.recordPause(f.name))
-		}
-		if err != nil {
-			return fmt.Errorf("%s: %w", f.name, err)
-		}
 	}
 	return nil
+}
+
+// takeRound records the longest pause of each application. A round is as long as those of the
+// README's other figures, or longer.
+func (d *drill) takeRound(ctx context.Context, fault string, inject func() error) error {
+	end := time.Now().Add(rounds.Headline.Length)
+	if err := inject(); err != nil {
+		return err
+	}
+	err := d.awaitClients(ctx, max(graceTime, time.Until(end)))
+	for _, a := range d.applications {
+		err = errors.Join(err, a.recordPause(fault))
+	}
+	return err
 }
 
 // kill keeps the node down until all clients have recovered.
@@ -71,6 +82,18 @@ func (d *drill) silence(ctx context.Context, n *testbed.Node) error {
 	}
 	d.network.Heal()
 	return d.cluster.Restart(ctx, n)
+}
+
+// restartFrom begins with the given node.
+func (d *drill) restartFrom(ctx context.Context, first *testbed.Node) error {
+	nodes := d.cluster.Nodes
+	at := slices.Index(nodes, first)
+	for _, n := range slices.Concat(nodes[at:], nodes[:at]) {
+		if err := d.restart(ctx, n); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // restart waits only for the node, as an operator does, and not for the clients.

@@ -21,6 +21,7 @@ import (
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/bench/internal/program"
+	"github.com/raftcask/raftcask/bench/internal/rounds"
 )
 
 type options struct {
@@ -36,7 +37,7 @@ func parse(args []string, stderr io.Writer) (*options, error) {
 	f.SetOutput(stderr)
 	f.StringVar(&o.bin, "raftcask", "../bin/raftcask", "the program")
 	f.StringVar(&o.docs, "docs", "../docs", "the `directory` of the manual")
-	f.BoolVar(&o.write, "write", false, "put the pauses into the manual, if all clients pass")
+	f.BoolVar(&o.write, "write", false, "take five rounds of each fault, and put the pauses into the manual if all clients pass")
 	err := f.Parse(args)
 	if err == nil && f.NArg() > 0 {
 		err = errors.New("no arguments are taken")
@@ -51,7 +52,10 @@ func run(ctx context.Context, o *options, stdout io.Writer) error {
 		return err
 	}
 	described := machine.Describe(ctx, dir)
-	d := &drill{manual: manual(o.docs), bin: o.bin, dir: dir, progress: stdout}
+	d := &drill{manual: manual(o.docs), bin: o.bin, dir: dir, rounds: 3, progress: stdout} // one for each node
+	if o.write {
+		d.rounds = rounds.Headline.Rounds
+	}
 	if err := d.run(ctx); err != nil {
 		return fmt.Errorf("%w\nthe programs and logs are in %s", err, dir)
 	}

@@ -5,10 +5,11 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
-	"time"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
+	"github.com/raftcask/raftcask/bench/internal/rounds"
 )
 
 const (
@@ -76,7 +77,7 @@ func (m manual) writeTable(table string) error {
 	if !found {
 		return fmt.Errorf("%s has no place for the table", path)
 	}
-	return os.WriteFile(path, []byte(before+tableBegin+table+tableEnd+after), 0o644)
+	return machine.Save(path, before+tableBegin+table+tableEnd+after)
 }
 
 func pauseTable(applications []*application, m machine.Machine) string {
@@ -89,18 +90,29 @@ func pauseTable(applications []*application, m machine.Machine) string {
 	for _, r := range recipes {
 		fmt.Fprintf(&table, "| %s |", r.link())
 		for _, f := range faults {
-			longest := map[role]time.Duration{}
-			for _, a := range applications {
-				if a.recipe == r {
-					longest[a.role] = max(longest[a.role], a.pauses[f.name])
-				}
-			}
-			fmt.Fprintf(&table, " %.1f / %.1f |", longest[writer].Seconds(), longest[listener].Seconds())
+			fmt.Fprintf(&table, " %s / %s |", pauses(applications, r, writer, f.name), pauses(applications, r, listener, f.name))
 		}
 		table.WriteString("\n")
 	}
-	fmt.Fprintf(&table, "\nMeasured with `make test-recipes RECIPES=-write`, on one computer: %s. Load at the start: %s.\n", m.CPU, m.Load)
+	fmt.Fprintf(&table, "\nMeasured with `make test-recipes RECIPES=-write`, on one computer: %s. Other programs used %.2f cores before the run.\n", m.CPU, m.BusyCores)
 	return table.String()
+}
+
+// pauses returns the median round, and the longest. In each round, the slowest application counts.
+func pauses(applications []*application, r recipe, as role, fault string) string {
+	var slowest rounds.Figures
+	for _, a := range applications {
+		if a.recipe != r || a.role != as {
+			continue
+		}
+		for round, pause := range a.pauses[fault] {
+			if round == len(slowest) {
+				slowest = append(slowest, 0)
+			}
+			slowest[round] = max(slowest[round], pause.Seconds())
+		}
+	}
+	return fmt.Sprintf("%.1f (%.1f)", slowest.Median(), slices.Max(slowest))
 }
 
 func (r recipe) link() string {

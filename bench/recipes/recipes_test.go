@@ -36,7 +36,7 @@ func TestEachSetUpShowsTLSAndIsMeasuredOrSaysSo(t *testing.T) {
 
 func TestLongPauseFailsOnlyItsOwnFault(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
-		a := &application{pauses: map[string]time.Duration{}}
+		a := &application{pauses: map[string][]time.Duration{}}
 		succeedAfter := func(pauses ...time.Duration) {
 			for _, pause := range pauses {
 				time.Sleep(pause)
@@ -44,7 +44,7 @@ func TestLongPauseFailsOnlyItsOwnFault(t *testing.T) {
 			}
 		}
 		succeedAfter(time.Hour, 16*time.Second, pace)
-		if err := a.recordPause("first"); err == nil || a.pauses["first"] != 16*time.Second {
+		if err := a.recordPause("first"); err == nil || a.pauses["first"][0] != 16*time.Second {
 			t.Errorf("a pause of 16 s gives %v, %v", a.pauses, err)
 		}
 		succeedAfter(15*time.Second, pace)
@@ -52,4 +52,18 @@ func TestLongPauseFailsOnlyItsOwnFault(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+func TestTableHasTheMedianAndTheLongestPauseOfTheSlowestApplication(t *testing.T) {
+	paused := func(as role, seconds ...time.Duration) *application {
+		a := &application{recipe: recipes[0], role: as, pauses: map[string][]time.Duration{}}
+		for _, s := range seconds {
+			a.pauses["fault"] = append(a.pauses["fault"], s*time.Second)
+		}
+		return a
+	}
+	all := []*application{paused(writer, 1, 7, 1), paused(writer, 3, 1, 2), paused(listener, 9, 9, 9)}
+	if got := pauses(all, recipes[0], writer, "fault"); got != "3.0 (7.0)" {
+		t.Errorf("got %s, want 3.0 (7.0)", got)
+	}
 }

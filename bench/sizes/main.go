@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -21,13 +22,15 @@ import (
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/bench/internal/program"
+	"github.com/raftcask/raftcask/bench/internal/rounds"
 	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
 type options struct {
 	program.Subject
-	sizes     []int // numbers of keys, ascending
-	random    int   // the length of random keys, or 0
+	before    string // an earlier build, or empty
+	sizes     []int  // numbers of keys, ascending
+	random    int    // the length of random keys, or 0
 	port      int
 	writeTime time.Duration // of each load of writes
 }
@@ -39,6 +42,7 @@ type result struct {
 	memoryBytes, diskBytes int64
 	replacing, creating    writes
 	stopped, killed        restart
+	startRatios            rounds.Figures // to the earlier build
 }
 
 func main() { os.Exit(program.Run(os.Args[1:], os.Stdout, os.Stderr, parse, measure)) }
@@ -48,6 +52,7 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 	f.IntVar(&o.port, "port", 18379, "the first of the ports that the node takes")
 	f.DurationVar(&o.writeTime, "time", 3*time.Second, "length of each load of writes")
 	f.IntVar(&o.random, "random", 0, "use random keys of this many bytes, at least 16, instead of counted ones")
+	f.StringVar(&o.before, "before", "", "an earlier build, whose time to start is compared")
 	sizes := f.String("keys", "1000000,10000000", "numbers of keys, ascending")
 	if err := f.Parse(args); err != nil {
 		return o, err
@@ -73,44 +78,54 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	host := machine.Describe(ctx, dir)
+	results, err := grow(ctx, o, dir, stdout)
+	if len(results) == 0 {
+		return err
+	}
+	// After an error, the smaller sizes still count: the next may be too large for this machine.
+	return errors.Join(err, o.Report(stdout, report(o, host, results)))
+}
+
+// grow returns a result for each size that it has reached.
+func grow(ctx context.Context, o options, dir string, stdout io.Writer) (results []result, err error) {
 	// With --leader-wait 0, the node refuses what it cannot answer yet, so await can sample its
 	// memory meanwhile.
 	flags := []string{"--leader-wait", "0", "--max-memory", "0"}
 	c, err := testbed.Start(ctx, testbed.Options{Bin: o.Bin, Dir: dir, Port: o.port, Single: true, Flags: flags})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer c.Close()
 	n := &node{c.Leader, keyForm(o.random)}
-	var results []result
 	loaded := 0
 	for _, keys := range o.sizes {
 		r := result{keys: keys}
 		fmt.Fprintf(stdout, "loading %d keys\n", keys)
 		before := machine.ProcessorTime(n.PID())
 		if err := load(ctx, n.RespAddr, n.form, loaded, keys); err != nil {
-			return fmt.Errorf("load %d keys: %w", keys, err)
+			return results, fmt.Errorf("load %d keys: %w", keys, err)
 		}
 		r.loadMicros, loaded = (machine.ProcessorTime(n.PID())-before).Seconds()*1e6/float64(keys-loaded), keys
 		syscall.Sync() // the load must not slow the writes down
 		fmt.Fprintf(stdout, "measuring %d keys\n", keys)
 		if err := r.measure(ctx, n, o.writeTime); err != nil {
-			return fmt.Errorf("measure %d keys: %w", keys, err)
+			return results, fmt.Errorf("measure %d keys: %w", keys, err)
+		}
+		if o.before != "" {
+			r.startRatios, err = n.compareStarts(ctx, o.Bin, o.before)
+			if err != nil {
+				return results, fmt.Errorf("start with %d keys: %w", keys, err)
+			}
 		}
 		results = append(results, r)
-		// The next size may be too large for this machine.
-		if err := os.WriteFile(o.Out, []byte(report(o, host, results)), 0o644); err != nil {
-			return err
-		}
 	}
-	_, err = io.WriteString(stdout, report(o, host, results))
-	return err
+	return results, nil
 }
 
 // measure leaves the node running, with the keys that it had.
 func (r *result) measure(ctx context.Context, n *node, writeTime time.Duration) (err error) {
 	r.memoryBytes = machine.MemoryBytes(n.PID())
-	if r.diskBytes, err = n.diskBytes(); err != nil {
+	if r.diskBytes, err = n.DiskBytes(); err != nil {
 		return err
 	}
 	if r.replacing, err = write(ctx, n, r.keys, "", writeTime); err != nil {
@@ -158,6 +173,9 @@ func report(o options, host machine.Machine, results []result) string {
 	row("a stop, s", func(r result) string { return fmt.Sprintf("%.2f", r.stopped.ending.Seconds()) })
 	row("start after a stop: until GET / until RANGE, s", func(r result) string { return r.stopped.times() })
 	row("start after `kill -9`: until GET / until RANGE, s", func(r result) string { return r.killed.times() })
+	if o.before != "" {
+		row("until GET after a stop, × "+filepath.Base(o.before)+": median, lowest and highest of five rounds", func(r result) string { return r.startRatios.String() })
+	}
 	row("**the node's processor time, µs**", func(result) string { return "" })
 	row("for a key that MSET loads", func(r result) string { return fmt.Sprintf("%.1f", r.loadMicros) })
 	row("for a SET of an existing / a new key", func(r result) string { return fmt.Sprintf("%.0f / %.0f", r.replacing.micros, r.creating.micros) })

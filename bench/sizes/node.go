@@ -2,14 +2,12 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
-	"path/filepath"
 	"syscall"
 	"time"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
+	"github.com/raftcask/raftcask/bench/internal/rounds"
 	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
@@ -77,17 +75,18 @@ func (n *node) await(ctx context.Context, r *restart, args ...string) error {
 	})
 }
 
-func (n *node) diskBytes() (bytes int64, err error) {
-	err = filepath.Walk(n.Dir, func(_ string, info fs.FileInfo, err error) error {
-		if errors.Is(err, fs.ErrNotExist) { // the node renames and removes files meanwhile
-			return nil
-		} else if err != nil {
-			return err
-		}
-		if stat, ok := info.Sys().(*syscall.Stat_t); ok {
-			bytes += stat.Blocks * 512
-		}
-		return nil
-	})
-	return bytes, err
+// compareStarts restarts the node with each program in turn, on the same data. It returns the first
+// program's time until GET, divided by the second one's, and leaves the first one running.
+func (n *node) compareStarts(ctx context.Context, programs ...string) (rounds.Figures, error) {
+	restart := func(i int, _ time.Duration) (float64, error) {
+		n.SetProgram(programs[i])
+		r, err := n.restart(ctx, syscall.SIGTERM)
+		return r.untilGet.Seconds(), err
+	}
+	times, err := rounds.Take(rounds.Plan{Rounds: rounds.Headline.Rounds}, len(programs), restart)
+	if err != nil {
+		return nil, err
+	}
+	_, err = restart(0, 0)
+	return rounds.Figures(times[0]).Over(times[1]), err
 }

@@ -1,4 +1,4 @@
-// Package chart draws lines over logarithmic axes.
+// Package chart draws lines, over logarithmic axes or over time.
 package chart
 
 import (
@@ -45,12 +45,40 @@ func New(title, x, y string, lines []Line) (*plot.Plot, error) {
 	return p, nil
 }
 
-// Save writes plots side by side into an SVG file.
+// OverTime draws lines over minutes. Both axes are linear, and begin at zero.
+func OverTime(title string, lines []Line) (*plot.Plot, error) {
+	p := plot.New()
+	p.Title.Text, p.X.Label.Text = title, "minutes"
+	p.Legend.Top = true
+	for i, line := range lines {
+		l, err := plotter.NewLine(line.Points)
+		if err != nil {
+			return nil, err
+		}
+		l.Color, l.Width = colors[i], vg.Points(1.5)
+		p.Add(l)
+		p.Legend.Add(line.Name, l)
+	}
+	p.X.Min, p.Y.Min, p.Y.Max = 0, 0, 1.2*p.Y.Max // room for the legend
+	return p, nil
+}
+
+// Save writes plots into an SVG file, two in a row.
 func Save(name string, plots ...*plot.Plot) error {
-	canvas := vgsvg.New(vg.Length(len(plots))*width, height)
-	tiles := draw.Tiles{Rows: 1, Cols: len(plots), PadX: 5 * vg.Millimeter}
-	for i, c := range plot.Align([][]*plot.Plot{plots}, tiles, draw.New(canvas))[0] {
-		plots[i].Draw(c)
+	const columns = 2
+	grid := make([][]*plot.Plot, (len(plots)+columns-1)/columns)
+	for row := range grid {
+		grid[row] = make([]*plot.Plot, columns)
+		copy(grid[row], plots[row*columns:])
+	}
+	canvas := vgsvg.New(columns*width, vg.Length(len(grid))*height)
+	whole := draw.New(canvas)
+	whole.SetColor(color.White) // also between the plots, for dark pages
+	whole.Fill(whole.Path())
+	tiles := draw.Tiles{Rows: len(grid), Cols: columns, PadX: 5 * vg.Millimeter, PadY: 5 * vg.Millimeter, PadRight: 3 * vg.Millimeter}
+	places := plot.Align(grid, tiles, whole)
+	for i, p := range plots {
+		p.Draw(places[i/columns][i%columns])
 	}
 	f, err := os.Create(name)
 	if err != nil {

@@ -21,10 +21,11 @@ import (
 type Machine struct {
 	Command, Commit   string
 	CPU, Kernel, Disk string
-	Load              string // load averages when the run began, caused by other programs
+	BusyCores         float64 // what other programs used when the run began
 }
 
-// Describe returns the Machine of this process. dir is on the disk that is measured.
+// Describe returns the Machine of this process. dir is on the disk that is measured. Call it before
+// the benchmark starts a server.
 func Describe(ctx context.Context, dir string) Machine {
 	if absolute, err := filepath.Abs(dir); err == nil {
 		dir = absolute
@@ -33,10 +34,10 @@ func Describe(ctx context.Context, dir string) Machine {
 		Command: command(os.Args),
 		Commit:  Output(ctx, "git", "rev-parse", "--short=12", "HEAD"),
 		Kernel:  Output(ctx, "uname", "-sr"),
-		CPU:     "unknown", Disk: "unknown", Load: "unknown",
+		CPU:     "unknown", Disk: "unknown", BusyCores: busyAtStart(),
 	}
-	if text, err := os.ReadFile("/proc/loadavg"); err == nil {
-		m.Load = strings.Join(strings.Fields(string(text))[:3], ", ")
+	if m.BusyCores > quietCores {
+		fmt.Fprintf(os.Stderr, "bench: other programs keep %.1f cores busy, so this run will not replace a recorded result\n", m.BusyCores)
 	}
 	// Results and other documents do not change what is measured.
 	if Output(ctx, "git", "status", "--porcelain", "--", ":/", ":/!bench/results", ":/!*.md") != "" {
@@ -53,8 +54,8 @@ func Describe(ctx context.Context, dir string) Machine {
 
 // String returns the two items with which each result says how to repeat it.
 func (m Machine) String() string {
-	return fmt.Sprintf("- Command: `%s` in `bench`, at commit %s.\n- Machine: %d cores (%s), %s, %s; load average before the run: %s.",
-		m.Command, m.Commit, runtime.NumCPU(), m.CPU, m.Kernel, m.Disk, m.Load)
+	return fmt.Sprintf("- Command: `%s` in `bench`, at commit %s.\n- Machine: %d cores (%s), %s, %s; other programs used %.2f cores before the run.",
+		m.Command, m.Commit, runtime.NumCPU(), m.CPU, m.Kernel, m.Disk, m.BusyCores)
 }
 
 // command returns the shell command that runs a benchmark with these arguments.

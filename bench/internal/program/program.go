@@ -14,6 +14,8 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+
+	"github.com/raftcask/raftcask/bench/internal/machine"
 )
 
 // Subject has the options of every benchmark that measures one program on one disk.
@@ -33,7 +35,7 @@ func (s *Subject) Flags(name, room string, stderr io.Writer) *flag.FlagSet {
 // Report prints the page of results, and writes it to its file.
 func (s *Subject) Report(stdout io.Writer, page string) error {
 	_, err := io.WriteString(stdout, page)
-	return errors.Join(err, os.WriteFile(s.Out, []byte(page), 0o644))
+	return errors.Join(err, machine.Save(s.Out, page))
 }
 
 // Verdict is the word for a target that was met, or not.

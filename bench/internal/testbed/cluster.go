@@ -59,6 +59,9 @@ type Options struct {
 	Single bool     // one node instead of three
 	Flags  []string // further arguments of each node
 
+	// Debian13 takes Bin from the system of tests/debian13.
+	Debian13 bool
+
 	// Secured sets raftcask up as package checklist says. etcd and Redis get TLS, for clients and
 	// between the nodes, and the same user. That user may use only keys and channels that begin
 	// with one of Prefixes.

@@ -3,12 +3,15 @@ package testbed
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net"
 	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -67,6 +70,34 @@ func (n *Node) Start() error {
 func (n *Node) SetTLS(flags []string) {
 	n.command = append(slices.DeleteFunc(n.command, func(arg string) bool { return strings.HasPrefix(arg, "--tls-") }), flags...)
 	n.withoutTLS = len(flags) == 0
+}
+
+// SetProgram replaces the program of a node without a wrapper, for its next start.
+func (n *Node) SetProgram(bin string) { n.command[0] = bin }
+
+// DiskBytes returns the space that the node's directory takes, with its reserves.
+func (n *Node) DiskBytes() (bytes int64, err error) {
+	err = filepath.Walk(n.Dir, func(_ string, info fs.FileInfo, err error) error {
+		if errors.Is(err, fs.ErrNotExist) { // the node renames and removes files meanwhile
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if stat, ok := info.Sys().(*syscall.Stat_t); ok {
+			bytes += stat.Blocks * 512
+		}
+		return nil
+	})
+	return bytes, err
+}
+
+// Metric returns 0 if the node does not report the metric.
+func (n *Node) Metric(name string) (value float64) {
+	text, _ := n.Get("/metrics")
+	_, text, _ = strings.Cut(text, "\n"+name)
+	_, text, _ = strings.Cut(text, " ")
+	_, _ = fmt.Sscan(text, &value)
+	return value
 }
 
 // Addr returns EtcdAddr for etcd, and RespAddr for the other systems.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bench/internal/netns"
+	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // System is a kind of server.
@@ -52,6 +53,9 @@ func (c *Cluster) command(n *Node) []string {
 	var wrapper, args []string
 	if n.wrapped {
 		wrapper = c.options.Wrapper(n.ID)
+	}
+	if c.options.Debian13 {
+		wrapper = rig.Debian13()
 	}
 	switch c.options.System {
 	case Raftcask:
