@@ -193,6 +193,7 @@ func TestPagesThatNobodyHasAskedForLeaveMostClientMemoryFree(t *testing.T) {
 		m := h.leader()
 		first := newLister(h, m)
 		var all sync.WaitGroup
+		began := time.Now()
 		for i := range 60 {
 			l := &lister{holding: h, kv: pb.NewKVClient(h.etcd(m)), revision: first.revision}
 			all.Go(func() {
@@ -201,8 +202,9 @@ func TestPagesThatNobodyHasAskedForLeaveMostClientMemoryFree(t *testing.T) {
 			})
 		}
 		all.Wait()
-		if held := h.clientMemory(m); held < 2*pageOfListBytes || held > limit/3 {
-			t.Errorf("60 abandoned lists hold %.0f of %d bytes", held, limit)
+		// In virtual time, only a wait for memory takes a second.
+		if held := h.clientMemory(m); held < 2*pageOfListBytes || held > limit/3 || time.Since(began) > time.Second {
+			t.Errorf("after %v, 60 abandoned lists hold %.0f of %d bytes", time.Since(began), held, limit)
 		}
 	}, func(cfg *Config) { cfg.ClientMemory, cfg.Host.Compute = limit, nil })
 }
