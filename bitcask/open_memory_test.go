@@ -143,3 +143,33 @@ func TestMergeHoldsNoSecondCopyOfTheKeys(t *testing.T) {
 	}
 	m.abort()
 }
+
+func TestRecentOverwritesDoNotEnlargeTheKeydirAtAStart(t *testing.T) {
+	const keys = 400_000
+	o := tinyOptions(simdisk.NewMem())
+	o.SegmentBytes, o.Merge.Disabled, o.Durability = 64*mib, true, Never
+	o.freeMemory = func() int64 { return 1 << 40 }
+	s := mustOpen(t, o)
+	put := func(n int) {
+		for first := 0; first < n; first += 1000 {
+			var b Batch
+			for i := range 1000 {
+				must(t, b.Put(fmt.Appendf(nil, "key:%012d", first+i), nil, 0))
+			}
+			must(t, s.Write(&b))
+		}
+	}
+	restart := func() int64 {
+		must(t, s.Close())
+		s = mustOpen(t, o)
+		return s.Stats().KeydirBytes
+	}
+	put(keys)
+	must(t, s.seal(map[uint32]*segment{s.appender.active.ID: s.appender.active}))
+	must(t, s.merges.hintOverdue(t.Context(), 1<<40))
+	hinted := restart()
+	put(keys / 4)
+	if overwritten := restart(); overwritten > hinted*102/100 {
+		t.Errorf("the same keys take %d bytes instead of %d", overwritten, hinted)
+	}
+}
