@@ -6,6 +6,8 @@ const (
 	chunkBytes = 64 << 10
 	// leastRoom is what Room returns at least. A longer value may not fit, and is then allocated.
 	leastRoom = 16 << 10
+	// mostChunks limits an arena, which also keeps the values that its user has only passed over.
+	mostChunks = 32
 )
 
 var chunks = sync.Pool{New: func() any { return new([chunkBytes]byte) }}
@@ -19,12 +21,17 @@ type Arena struct {
 	rest   []byte // the free end of the last chunk
 }
 
-// Room returns the empty buffer to which the next value is to be appended.
+// Room returns the empty buffer to which the next value is to be appended. It returns nil once the
+// arena is full.
 func (a *Arena) Room() []byte {
 	if a == nil {
 		return nil
 	}
-	if len(a.rest) < leastRoom {
+	switch {
+	case len(a.rest) >= leastRoom:
+	case len(a.chunks) == mostChunks:
+		a.rest = nil
+	default:
 		chunk, _ := chunks.Get().(*[chunkBytes]byte)
 		a.chunks, a.rest = append(a.chunks, chunk), chunk[:]
 	}

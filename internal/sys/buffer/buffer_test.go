@@ -42,6 +42,18 @@ func TestValuesOfAnArenaStayIntactUntilItIsFreed(t *testing.T) {
 	}
 }
 
+// A list at an old revision reads the value of each overwritten key, only to count the key.
+func TestValuesThatAScanPassesDoNotPileUp(t *testing.T) {
+	var arena Arena
+	defer arena.Free()
+	for range 6000 {
+		arena.Keep(append(arena.Room(), make([]byte, 12<<10)...))
+	}
+	if held := len(arena.chunks) * chunkBytes; held > 2<<20 {
+		t.Errorf("the arena holds %d MiB", held>>20)
+	}
+}
+
 func TestSlicesOfASlabDoNotOverlap(t *testing.T) {
 	var slab Slab
 	var got, want [][]byte
