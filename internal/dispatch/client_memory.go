@@ -111,10 +111,22 @@ func (a *Account) Held() int64 {
 	return a.bytes
 }
 
+// Shed makes all clients give back the memory that they can do without.
+func (d *Dispatcher) Shed() {
+	for _, c := range d.list() {
+		if c.from.Shed != nil {
+			c.from.Shed()
+		}
+	}
+}
+
 // closeLargest closes the clients that hold most, until the others fit into the budget.
 func (d *Dispatcher) closeLargest() {
 	d.memory.relief.Lock()
 	defer d.memory.relief.Unlock()
+	if d.memory.taken.Load() > d.memory.most() {
+		d.Shed()
+	}
 	for d.memory.taken.Load() > d.memory.most() {
 		var largest *Client
 		most := int64(0)

@@ -33,10 +33,10 @@ type ahead struct {
 }
 
 // mayReadAhead reports whether a page that nobody has asked for may grow. It must leave three
-// quarters of --client-memory free, so that it never makes another client wait.
+// quarters of --client-memory free. If others need more than that, the page is discarded.
 func (c *call) mayReadAhead(have, more int) bool {
 	memory := &c.conn.owner.Memory
-	return have+more <= aheadBytes && memory.Left()-int64(more) >= memory.Limit()/4*3
+	return have+more <= aheadBytes && !memory.Closed() && memory.Left()-int64(more) >= memory.Limit()/4*3
 }
 
 // readAhead begins to read a range that has count keys, as the caller's user. It returns nil if the
@@ -92,15 +92,21 @@ func (c *call) takeAhead(mode dispatch.Mode, r *mvcc.Request, a *ahead) (*listin
 	return l, nil
 }
 
-// discard frees the page, unless a request has claimed it. It does not wait. a may be nil.
+// discard frees the page, unless a request has claimed it. It does not wait for a read that still
+// runs. a may be nil.
 func (a *ahead) discard() {
 	if a == nil || a.claimed.Swap(true) {
 		return
 	}
 	a.cancel()
-	go func() {
+	free := func() {
 		if l := <-a.page; l != nil {
 			l.encoded.free()
 		}
-	}()
+	}
+	if len(a.page) > 0 {
+		free()
+	} else {
+		go free()
+	}
 }

@@ -49,7 +49,12 @@ func (c *call) grow(have, more int) (err error) {
 		return nil
 	case int64(have+more) > memory.Limit()/4*3:
 		return errMemory
-	case !c.hasTurn && (memory.Scarce() || !memory.HasRoom(int64(more))):
+	}
+	short := func() bool { return !c.hasTurn && memory.Scarce() || !memory.HasRoom(int64(more)) }
+	if short() {
+		c.server.cfg.Dispatcher.Shed()
+	}
+	if !c.hasTurn && short() {
 		select {
 		case <-c.server.turn:
 			c.hasTurn = true

@@ -66,6 +66,15 @@ func (l *rests) add(next rest) (forgotten rest) {
 	return forgotten
 }
 
+// shed discards the pages that were read ahead.
+func (l *rests) shed() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for i := range l.ring {
+		l.ring[i].ahead.discard()
+	}
+}
+
 // noteRest gets each range with its answer, and with the rest that it covers, if any.
 func (c *call) noteRest(r *mvcc.Request, l *listing, before rest) {
 	if !pageOfList(r) || !l.result.More {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -12,6 +13,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 )
 
@@ -207,4 +209,72 @@ func TestPagesThatNobodyHasAskedForLeaveMostClientMemoryFree(t *testing.T) {
 			t.Errorf("after %v, 60 abandoned lists hold %.0f of %d bytes", time.Since(began), held, limit)
 		}
 	}, func(cfg *Config) { cfg.ClientMemory, cfg.Host.Compute = limit, nil })
+}
+
+// abandon leaves a page on each of some connections, which fill a quarter of the memory.
+func (l *lister) abandon(m *rackMachine, clients int) {
+	for range clients {
+		other := &lister{holding: l.holding, kv: pb.NewKVClient(l.etcd(m)), revision: l.revision}
+		for page := range 2 {
+			_, err := other.page(l.ctx, page)
+			l.must(err)
+		}
+	}
+	time.Sleep(10 * time.Millisecond)
+}
+
+func TestLargeRequestIsNeitherClosedNorDelayedForAbandonedLists(t *testing.T) {
+	t.Parallel()
+	withHolding(t, func(h *holding) {
+		m := h.leader()
+		l := newLister(h, m)
+		for i := range 320 {
+			_, err := l.kv.Put(h.ctx, &pb.PutRequest{Key: fmt.Appendf(nil, "m%03d", i), Value: make([]byte, 32<<10)})
+			h.must(err)
+		}
+		l.abandon(m, 20)
+		began := time.Now()
+		_, err := l.kv.Range(h.ctx, &pb.RangeRequest{Key: []byte("m"), RangeEnd: []byte("n")}, grpc.MaxCallRecvMsgSize(1<<30))
+		if took := time.Since(began); err != nil || took > 400*time.Millisecond {
+			t.Errorf("a range of 10 MiB has taken %v: %v", took, err)
+		}
+
+		l.abandon(m, 20)
+		const keys = 14 * 32
+		key, conn := fmt.Sprintf("$%d\r\n%s\r\n", 32<<10, strings.Repeat("x", 32<<10)), h.keep(m, ":7379")
+		if reply := conn.do(fmt.Sprintf("*%d\r\n$6\r\nEXISTS\r\n%s$1\r\nx", keys+2, strings.Repeat(key, keys))); reply != ":0" {
+			t.Errorf("a command of 14 MiB gets %q", reply)
+		}
+	}, func(cfg *Config) { cfg.ClientMemory, cfg.Host.Compute = 16<<20, nil })
+}
+
+// It is not parallel, because it looks at the heap.
+func TestClientsThatLeaveInAListLeaveNoUncountedPages(t *testing.T) {
+	withHolding(t, func(h *holding) {
+		m := h.leader()
+		first := newLister(h, m)
+		for range 100 {
+			conn := h.etcd(m)
+			l := &lister{holding: h, kv: pb.NewKVClient(conn), revision: first.revision}
+			for page := range 2 {
+				_, err := l.page(h.ctx, page)
+				h.must(err)
+			}
+			time.Sleep(time.Millisecond)
+			h.must(conn.Close())
+		}
+		heap := func() int64 {
+			var stats runtime.MemStats
+			runtime.GC()
+			runtime.GC() // a pool survives one collection
+			runtime.ReadMemStats(&stats)
+			return int64(stats.HeapAlloc)
+		}
+		time.Sleep(20 * time.Millisecond)
+		soon := heap()
+		time.Sleep(time.Second)
+		if held := soon - heap(); held > 40*pageOfListBytes {
+			t.Errorf("closed connections have kept %d MiB for a second", held>>20)
+		}
+	}, func(cfg *Config) { cfg.Host.Compute = nil })
 }
