@@ -31,6 +31,8 @@ const (
 type window struct {
 	sample
 	memoryMiB, diskMiB float64
+	// length is more than planned after a stall, because a window waits for its last request.
+	length time.Duration
 }
 
 // soakFigures are the plots, and the rows of the table.
@@ -58,7 +60,8 @@ func measureSoak(ctx context.Context, o options, w io.Writer) error {
 	if o.out != "" {
 		fmt.Fprintf(w, "![rate, p99, memory and disk space over time](%s)\n\n", filepath.Base(o.plotFile()))
 	}
-	fmt.Fprintf(w, "%v\n- %d clients overwrite random ones of %d keys with values of %d bytes, at the leader, for %v. One system runs after the other.\n"+
+	fmt.Fprintf(w, "%v\n- %d clients overwrite random ones of %d keys with values of %d bytes, at the leader, for %v. One system runs after the other. "+
+		"raftcask's clients use the Redis protocol, and etcd's use its library.\n"+
 		"- A point is a window of %v. Memory is resident and anonymous, so it leaves out the page cache. Memory and disk space are those of the node that has the most.\n",
 		machine.Describe(ctx, o.dir), soakClients, o.large, valueBytes, o.soak, o.soak/soakWindows)
 	var runs []soaked
@@ -83,7 +86,7 @@ func measureSoak(ctx context.Context, o options, w io.Writer) error {
 		return err
 	}
 	soakTable(w, o.soak, runs)
-	*o.plots, err = soakPlots(o.soak, runs)
+	*o.plots, err = soakPlots(runs)
 	return err
 }
 
@@ -130,10 +133,12 @@ func soak(ctx context.Context, o options, s system) (run soaked, err error) {
 }
 
 func takeWindow(g *generator, c *testbed.Cluster, length time.Duration) (w window, err error) {
+	began := time.Now()
 	w.sample, err = g.run(length)
 	if err != nil {
 		return w, err
 	}
+	w.length = time.Since(began)
 	for _, n := range c.Nodes {
 		diskBytes, err := n.DiskBytes()
 		if err != nil {
@@ -161,22 +166,24 @@ func soakTable(w io.Writer, length time.Duration, runs []soaked) {
 			fmt.Fprintf(w, " %s | %s |\n", number(slices.Min(all)), number(slices.Max(all)))
 		}
 	}
-	mean := func(run soaked) (sum float64) {
+	mean := func(run soaked) float64 {
+		var writes, seconds float64
 		for _, w := range run.windows {
-			sum += w.opsPerSecond
+			writes, seconds = writes+w.opsPerSecond*w.length.Seconds(), seconds+w.length.Seconds()
 		}
-		return sum / float64(len(run.windows))
+		return writes / seconds
 	}
 	fmt.Fprintf(w, "\nOver the whole run, %s makes %.0f writes a second, **%.2f** times %s's rate.\n", runs[0].name, mean(runs[0]), mean(runs[0])/mean(runs[1]), runs[1].name)
 }
 
-func soakPlots(length time.Duration, runs []soaked) (plots []*plot.Plot, err error) {
+func soakPlots(runs []soaked) (plots []*plot.Plot, err error) {
 	for _, figure := range soakFigures {
 		var lines []chart.Line
 		for _, run := range runs {
-			line := chart.Line{Name: run.name}
-			for i, w := range run.windows {
-				line.Points = append(line.Points, plotter.XY{X: length.Minutes() * float64(i+1) / float64(len(run.windows)), Y: figure.of(w)})
+			line, minutes := chart.Line{Name: run.name}, 0.0
+			for _, w := range run.windows {
+				minutes += w.length.Minutes()
+				line.Points = append(line.Points, plotter.XY{X: minutes, Y: figure.of(w)})
 			}
 			lines = append(lines, line)
 		}

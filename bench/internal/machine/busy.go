@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -25,7 +26,8 @@ var busyAtStart = sync.OnceValue(busyCores)
 // busyCores returns how many cores are busy, or 0 if the kernel does not say. It gives the machine
 // some seconds to calm down.
 func busyCores() float64 {
-	const looks, each = 8, 500 * time.Millisecond
+	const looks, each = 3, 2 * time.Second
+	syscall.Sync() // or the benchmark's own writes would keep the disk busy
 	least := math.Inf(1)
 	for i := 0; i < looks && least > quietCores; i++ {
 		before, _ := os.ReadFile("/proc/stat")
@@ -36,16 +38,17 @@ func busyCores() float64 {
 	return least
 }
 
-// coresBetween compares two texts of /proc/stat. Time that a hypervisor has taken counts as busy.
+// coresBetween compares two texts of /proc/stat. A core also counts as busy while it waits for
+// the disk, or the hypervisor takes it away.
 func coresBetween(before, after string) float64 {
-	const idle, waitingForDisk, steal = 4, 5, 8 // columns of the first line
+	const idle, steal = 4, 8 // columns of the first line
 	a, b := strings.Fields(before), strings.Fields(after)
 	var busy, all float64
 	for column := 1; column <= steal && column < min(len(a), len(b)); column++ {
 		from, _ := strconv.ParseFloat(a[column], 64)
 		to, _ := strconv.ParseFloat(b[column], 64)
 		all += to - from
-		if column != idle && column != waitingForDisk {
+		if column != idle {
 			busy += to - from
 		}
 	}

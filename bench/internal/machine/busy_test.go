@@ -31,9 +31,9 @@ func TestFiguresOfABusyMachineDoNotReplaceTheRecordedOnes(t *testing.T) {
 	}
 }
 
-func TestStolenTimeIsBusyAndWaitingIsNot(t *testing.T) {
+func TestWaitingForTheDiskAndStolenTimeAreBusy(t *testing.T) {
 	const cores = "\ncpu0 0\ncpu1 0\ncpu2 0\ncpu3 0\nintr 7"
-	before, after := "cpu  100 0 100 1000 10 0 0 0 50 0"+cores, "cpu  130 5 110 1100 60 0 0 5 80 0"+cores
+	before, after := "cpu  100 0 100 1000 10 0 0 0 0 0"+cores, "cpu  120 5 110 1150 20 0 0 5 0 0"+cores
 	if got := coresBetween(before, after); got != 1 {
 		t.Errorf("%v cores are busy, want 1", got)
 	}
