@@ -152,8 +152,8 @@ func takeWindow(g *generator, c *testbed.Cluster, length time.Duration) (w windo
 
 func soakTable(w io.Writer, length time.Duration, runs []soaked) {
 	fmt.Fprint(w, "\nThe median window of each part of the run, and the extremes of all windows:\n\n| | |")
-	for part := range time.Duration(soakParts) {
-		fmt.Fprintf(w, " until %v |", length*(part+1)/soakParts)
+	for part := range soakParts {
+		fmt.Fprintf(w, " until %v |", length*time.Duration(part+1)/soakParts)
 	}
 	fmt.Fprintf(w, " lowest | highest |\n|---|---|%s\n", strings.Repeat("---:|", soakParts+2))
 	for _, figure := range soakFigures {

@@ -55,10 +55,10 @@ func TestLongPauseFailsOnlyItsOwnFault(t *testing.T) {
 }
 
 func TestTableHasTheMedianAndTheLongestPauseOfTheSlowestApplication(t *testing.T) {
-	paused := func(as role, seconds ...time.Duration) *application {
+	paused := func(as role, seconds ...int) *application {
 		a := &application{recipe: recipes[0], role: as, pauses: map[string][]time.Duration{}}
 		for _, s := range seconds {
-			a.pauses["fault"] = append(a.pauses["fault"], s*time.Second)
+			a.pauses["fault"] = append(a.pauses["fault"], time.Duration(s)*time.Second)
 		}
 		return a
 	}
