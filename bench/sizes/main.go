@@ -22,7 +22,6 @@ import (
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/bench/internal/program"
-	"github.com/raftcask/raftcask/bench/internal/rounds"
 	"github.com/raftcask/raftcask/bench/internal/testbed"
 )
 
@@ -42,7 +41,7 @@ type result struct {
 	memoryBytes, diskBytes int64
 	replacing, creating    writes
 	stopped, killed        restart
-	startRatios            rounds.Figures // to the earlier build
+	starts                 startRatios // to the earlier build
 }
 
 func main() { os.Exit(program.Run(os.Args[1:], os.Stdout, os.Stderr, parse, measure)) }
@@ -112,7 +111,7 @@ func grow(ctx context.Context, o options, dir string, stdout io.Writer) (results
 			return results, fmt.Errorf("measure %d keys: %w", keys, err)
 		}
 		if o.before != "" {
-			r.startRatios, err = n.compareStarts(ctx, o.Bin, o.before)
+			r.starts, err = n.compareStarts(ctx, o.Bin, o.before)
 			if err != nil {
 				return results, fmt.Errorf("start with %d keys: %w", keys, err)
 			}
@@ -174,7 +173,8 @@ func report(o options, host machine.Machine, results []result) string {
 	row("start after a stop: until GET / until RANGE, s", func(r result) string { return r.stopped.times() })
 	row("start after `kill -9`: until GET / until RANGE, s", func(r result) string { return r.killed.times() })
 	if o.before != "" {
-		row("until GET after a stop, × "+filepath.Base(o.before)+": median, lowest and highest of five rounds", func(r result) string { return r.startRatios.String() })
+		row(fmt.Sprintf("time until GET, × %s: median, lowest and highest of %d rounds", filepath.Base(o.before), startRounds), func(r result) string { return r.starts.time.String() })
+		row("processor time until then, likewise", func(r result) string { return r.starts.work.String() })
 	}
 	row("**the node's processor time, µs**", func(result) string { return "" })
 	row("for a key that MSET loads", func(r result) string { return fmt.Sprintf("%.1f", r.loadMicros) })

@@ -75,18 +75,29 @@ func (n *node) await(ctx context.Context, r *restart, args ...string) error {
 	})
 }
 
-// compareStarts restarts the node with each program in turn, on the same data. It returns the first
-// program's time until GET, divided by the second one's, and leaves the first one running.
-func (n *node) compareStarts(ctx context.Context, programs ...string) (rounds.Figures, error) {
-	restart := func(i int, _ time.Duration) (float64, error) {
+// startRounds is high, because each start includes an election after a random time.
+const startRounds = 9
+
+// startRatios compare two programs until GET is answered.
+type startRatios struct{ time, work rounds.Figures }
+
+// compareStarts restarts the node with each of two programs in turn, on the same data. It leaves
+// the first one running.
+func (n *node) compareStarts(ctx context.Context, programs ...string) (startRatios, error) {
+	restartWith := func(i int, _ time.Duration) (restart, error) {
 		n.SetProgram(programs[i])
-		r, err := n.restart(ctx, syscall.SIGTERM)
-		return r.untilGet.Seconds(), err
+		return n.restart(ctx, syscall.SIGTERM)
 	}
-	times, err := rounds.Take(rounds.Plan{Rounds: rounds.Headline.Rounds}, len(programs), restart)
+	all, err := rounds.Take(rounds.Plan{Rounds: startRounds}, len(programs), restartWith)
 	if err != nil {
-		return nil, err
+		return startRatios{}, err
 	}
-	_, err = restart(0, 0)
-	return rounds.Figures(times[0]).Over(times[1]), err
+	ratio := func(of func(restart) float64) rounds.Figures {
+		return rounds.Of(all[0], of).Over(rounds.Of(all[1], of))
+	}
+	_, err = restartWith(0, 0)
+	return startRatios{
+		time: ratio(func(r restart) float64 { return r.untilGet.Seconds() }),
+		work: ratio(func(r restart) float64 { return r.workForGet.Seconds() }),
+	}, err
 }
