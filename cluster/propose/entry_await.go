@@ -76,6 +76,7 @@ func (p *Proposer) followEpochLocked(b *builder) {
 		return
 	}
 	b.overlay = p.newOverlay()
+	b.memory = memoryAccount{}
 	b.epoch = p.epoch
 	p.applied = nil
 }

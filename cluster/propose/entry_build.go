@@ -19,7 +19,9 @@ import (
 // builder holds the state that only run uses.
 type builder struct {
 	overlay *overlay
-	batch   bitcask.Batch
+	// memory belongs to the same epoch as the overlay.
+	memory memoryAccount
+	batch  bitcask.Batch
 	// waiting has the requests that were taken from the queue, and are not completely evaluated.
 	waiting waiting
 	order   order
@@ -74,7 +76,7 @@ func (p *Proposer) build(b *builder) {
 	p.progress.evaluating.Store(true)
 	defer p.progress.evaluating.Store(false)
 	p.tick(b, tx)
-	p.limitMemory(tx)
+	p.limitMemory(tx, &b.memory)
 	tx.loadEvents()
 	if b.waiting.hasSmall() {
 		b.pace.smallAt = time.Now()
@@ -114,18 +116,17 @@ func (p *Proposer) build(b *builder) {
 
 // entryTx returns the transaction in which the operations of b.entry are evaluated.
 func (p *Proposer) entryTx(b *builder) *Tx {
+	b.entry.closeAt = time.Now().Add(entryTime)
 	return &Tx{
-		store:       p.store,
-		overlay:     b.overlay,
-		entry:       b.entry,
-		maxValue:    p.opts.MaxValueBytes,
-		full:        p.store.Fullness(),
-		counters:    p.opts.Counters,
-		progress:    &p.progress,
-		closeAt:     time.Now().Add(entryTime),
-		compute:     p.opts.Compute,
-		runningLong: p.long.running.Load(),
-		queuedLong:  &p.long.queued,
+		store:    p.store,
+		overlay:  b.overlay,
+		entry:    b.entry,
+		maxValue: p.opts.MaxValueBytes,
+		disks:    diskSpace{fullness: p.store.Fullness()},
+		long:     longRole{other: p.long.running.Load(), queued: &p.long.queued},
+		progress: &p.progress,
+		counters: p.opts.Counters,
+		compute:  p.opts.Compute,
 	}
 }
 

@@ -70,7 +70,7 @@ func TestExpiredReceiptRefusesNoReadOnFullDisks(t *testing.T) {
 		{"KEYS after a client's key has expired", 2500, scan, true},
 	} {
 		request := newRequest(1, 0, time.Time{}, func(tx *Tx, _ int) { c.read(tx); tx.noteRead() })
-		request.evaluate(&Tx{store: confirmingStore{r.store}, overlay: newOverlay(1), entry: new(entry), now: now + c.afterMs, full: bitcask.Full}, 1<<20)
+		request.evaluate(&Tx{store: confirmingStore{r.store}, overlay: newOverlay(1), entry: new(entry), now: now + c.afterMs, disks: diskSpace{fullness: bitcask.Full}}, 1<<20)
 		if refused := request.errs != nil; refused != c.refused {
 			t.Errorf("%s: errors %v, want a refusal: %t", c.name, request.errs, c.refused)
 		}

@@ -20,9 +20,9 @@ const (
 // sweepFields removes a timer that has expired, unless the step has no room left for its fields.
 func (tx *Tx) sweepFields(timer []byte, room *int) {
 	if *room > 0 {
-		tx.fieldRoom = room
+		tx.op.fieldRoom = room
 		tx.Lookup(timer)
-		tx.fieldRoom = nil
+		tx.op.fieldRoom = nil
 	}
 }
 
@@ -32,19 +32,11 @@ func (tx *Tx) expireFields(key []byte) {
 	if !keyspace.IsFieldTimer(key) {
 		return
 	}
-	room := tx.fieldRoom
+	room := tx.op.fieldRoom
 	if room == nil {
 		room = new(threshold.Count(fieldsInPassing))
 	}
-	writer := tx.overlay.writer
-	expiring := tx.expiring
-	defer func() {
-		tx.overlay.writer = writer
-		tx.expiring = expiring
-	}()
-	tx.overlay.writer = 0 // no client has made these changes
-	tx.expiring = true
-	tx.tidy(func() error {
+	tx.cleanUp(forExpiry, func() error {
 		expired, used := command.ExpireFields(tx, key, *room)
 		*room -= max(used, 1)
 		tx.Later(func() { tx.counters.ExpiredFields.Add(uint64(expired)) })
@@ -55,6 +47,6 @@ func (tx *Tx) expireFields(key []byte) {
 // dropFieldTimer is called before a key is replaced or deleted, with the kind that the key has.
 func (tx *Tx) dropFieldTimer(key []byte, kind keyspace.Kind) {
 	if timer := keyspace.FieldTimerOf(key, kind); timer != nil && tx.has(timer) {
-		tx.overlay.set(tx.entry, effect{key: keyString(timer), deleted: true})
+		tx.set(effect{key: keyString(timer), deleted: true})
 	}
 }

@@ -245,9 +245,7 @@ func (p *Proposer) graceOf(timer []byte, ticks tickDelays) time.Duration {
 
 // expireLease ends the lease of an expired timer, if it is due.
 func (tx *Tx) expireLease(timer []byte, grace time.Duration) {
-	tx.expiring = true
-	tx.tidy(func() error { return command.ExpireLease(tx, timer, grace) })
-	tx.expiring = false
+	tx.cleanUp(forExpiry, func() error { return command.ExpireLease(tx, timer, grace) })
 }
 
 // dropAttributes deletes the attributes of a key that was just deleted.
@@ -261,13 +259,5 @@ func (tx *Tx) dropAttributes(key []byte) {
 			return
 		}
 	}
-	tx.tidy(func() error { return command.DropAttributes(tx, key) })
-}
-
-// tidy runs the bookkeeping of a deletion. Its puts replace records that exist, so it is allowed on
-// a full disk.
-func (tx *Tx) tidy(fn func() error) {
-	grows, wrote := tx.grows, tx.wrote
-	tx.refuse(fn())
-	tx.grows, tx.wrote = grows, wrote
+	tx.cleanUp(forDeletion, func() error { return command.DropAttributes(tx, key) })
 }

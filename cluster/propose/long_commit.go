@@ -84,7 +84,7 @@ func (p *Proposer) submitLong(b *builder) {
 	b.long = nil
 	// The entry bypasses the proposer's overlay, and may add keys and receipts. So the proposer
 	// must measure the memory again, and forget the numbers of receipts that it has cached.
-	b.overlay.credit.bytes = 0
+	b.memory.cancelCredit()
 	own := &b.overlay.ledger
 	own.highest = nil
 	own.slots += l.added.slots

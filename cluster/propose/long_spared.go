@@ -44,15 +44,6 @@ type sparedLeases struct {
 	until map[string]time.Time
 }
 
-// noteRenewal is called for each put of a timer.
-func (tx *Tx) noteRenewal(timer []byte, expireAt int64) {
-	longRuns := tx.longStore != nil || tx.runningLong != nil
-	if longRuns && !tx.expiring {
-		ttl := time.Duration(min(expireAt-tx.latest, mostSpared.Milliseconds())) * time.Millisecond
-		tx.renewals = append(tx.renewals, renewal{timer, ttl})
-	}
-}
-
 // add spares leases until the long command with an id has ended, and for their time after that.
 func (s *sparedLeases) add(id uint64, renewals []renewal) {
 	s.mu.Lock()

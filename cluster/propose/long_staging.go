@@ -93,12 +93,11 @@ func (p *Proposer) stageLeaves(ctx context.Context, l *long, leaves []effect, si
 	}
 	errs := p.Propose(ctx, 1, int64(size), func(tx *Tx, _ int) {
 		for _, leaf := range leaves {
-			tx.overlay.set(tx.entry, leaf)
+			tx.set(leaf)
 		}
-		tx.overlay.set(tx.entry, effect{key: keyString(key), value: value, kind: keyspace.Trash})
-		tx.grows = true
-		tx.admitted = true // the command must not hold up its own write to the frozen trash
-		tx.stages = true
+		tx.set(effect{key: keyString(key), value: value, kind: keyspace.Trash})
+		tx.NoteGrowth()
+		tx.op.staged = true
 	})
 	switch {
 	case errs == nil:

@@ -45,8 +45,8 @@ func (p *progress) advance() {
 func (tx *Tx) finishOp() {
 	tx.progress.advance()
 	tx.entry.ops++
-	looksAtClock := tx.entry.ops%opsPerLook == 0 && !tx.closeAt.IsZero()
-	if looksAtClock && time.Now().After(tx.closeAt) {
+	looksAtClock := tx.entry.ops%opsPerLook == 0 && !tx.entry.closeAt.IsZero()
+	if looksAtClock && time.Now().After(tx.entry.closeAt) {
 		tx.entry.closed = true
 	}
 }

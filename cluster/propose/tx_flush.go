@@ -26,7 +26,7 @@ import (
 // caller must have checked for feature level 2. As with Clear, the operation must begin its entry,
 // so it is evaluated again in the next entry if this one has effects of earlier operations.
 func (tx *Tx) Flush(scope keyspace.Scope) error {
-	tx.cleared = true
+	tx.op.noteFlush()
 	tx.overlay.flushedBy = tx.entry
 	// A marker does not cover the records of its own entry, and Tx never checks a pending effect
 	// against a marker. So the pending keys are deleted one by one.
@@ -171,16 +171,13 @@ func (p *Proposer) markers() (versions keyspace.Flushes) {
 // removeStale deletes those of the keys that are still stale. It takes an entry of its own, which
 // watchers pass over: the flush has told them already.
 func (tx *Tx) removeStale(keys [][]byte) {
+	tx.op.beginsEntry = true
 	if tx.entry.bytes() > 0 {
-		tx.cleared = true // so the operation is evaluated again, at the beginning of the next entry
 		return
 	}
 	tx.entry.closed = true
 	tx.entry.sweeps = true
-	// The note must not count as growth, or full disks would refuse the sweep.
-	grows := tx.grows
 	tx.Note(note.Note{Kind: note.Sweep})
-	tx.grows = grows
 	for _, key := range keys {
 		if _, _, pending := tx.overlay.find(key); pending {
 			continue

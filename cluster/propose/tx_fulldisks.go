@@ -1,31 +1,130 @@
 package propose
 
 // On full disks, users must still be able to delete keys, and holders should keep their locks. But
-// these writes need room in the log too, which they take from its reserve. Renewals free nothing,
-// so they must never use up the room that deletions need.
+// these writes need room in the log too. They take it from the reserve, which is space that each
+// node has allocated in advance. diskSpace keeps these invariants:
 //
-// Full disks therefore refuse growth at once. As the reserve shrinks, they refuse renewals first,
-// then deletions, and at last the empty entries that reads of expired keys need.
+//   - Once a write needs the reserve, no operation that adds data is accepted.
+//   - Renewals free nothing, so they get only the first half of the reserve. They never use up the
+//     room that deletions need.
+//   - When the room for deletions is gone too, only a FLUSHALL is accepted. The rest of the reserve
+//     is for elections, and for the empty entries that reads of expired keys need.
 
 import (
+	"strings"
+
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/txenv"
 )
 
-// fitsDisks reports whether the disks have room for the entry of the evaluated operation.
-func (tx *Tx) fitsDisks(entryBytes int) bool {
+// diskSpace decides whether the disks have room for an operation. Its zero value accepts all.
+type diskSpace struct {
+	// fullness is the state of the disks when the entry was begun.
+	fullness bitcask.Fullness
+	op       diskDemand
+}
+
+// diskDemand is what the present operation needs of the disks.
+type diskDemand struct {
+	// grows says that the operation adds data.
+	grows bool
+	// renews says that it needs the part of the reserve that renewals may use.
+	renews bool
+	// openRenewals counts the calls of asRenewal that have not ended.
+	openRenewals int
+}
+
+// diskFacts answers the questions that cost a look at the entry or the engine. diskSpace asks them
+// only on full disks.
+type diskFacts interface {
+	// freesAll reports whether the entry is small, and deletes all keys.
+	freesAll() bool
+	// keepsHolders reports whether each write that may be a renewal has turned out to be one.
+	keepsHolders() bool
+	reserveUse() bitcask.ReserveUse
+}
+
+func (d *diskSpace) beginOp() { d.op = diskDemand{} }
+
+// The three states of the disks: they take all, or only deletions and renewals, or almost nothing.
+
+func (d *diskSpace) hasRoom() bool     { return d.fullness == bitcask.HasRoom }
+func (d *diskSpace) usesReserve() bool { return d.fullness == bitcask.RoomForDeletes }
+func (d *diskSpace) isFull() bool      { return d.fullness == bitcask.Full }
+
+// grows reports whether the operation adds data.
+func (d *diskSpace) grows() bool { return d.op.grows }
+
+// noteGrowth records a write that adds data, unless the write is a part of a renewal.
+func (d *diskSpace) noteGrowth() {
+	if d.op.openRenewals == 0 {
+		d.op.grows = true
+	}
+}
+
+// noteRenewal records a write that only the part of the reserve for renewals may take.
+func (d *diskSpace) noteRenewal() { d.op.renews = true }
+
+// asRenewal calls write. While the reserve is in use, what write adds counts as a renewal.
+func (d *diskSpace) asRenewal(write func()) {
+	if !d.usesReserve() {
+		write()
+		return
+	}
+	d.noteRenewal()
+	d.op.openRenewals++
+	defer func() { d.op.openRenewals-- }()
+	write()
+}
+
+// accepts reports whether the disks have room for the operation that has just run. failed says that
+// it leaves no effect, and oversized that its entry is larger than an ordinary one.
+func (d *diskSpace) accepts(failed, oversized bool, facts diskFacts) bool {
 	switch {
-	case tx.full == bitcask.Full:
-		return tx.err == nil && tx.freesAll()
-	case tx.full == bitcask.HasRoom, tx.err != nil:
+	case d.isFull():
+		return !failed && facts.freesAll()
+	case d.hasRoom(), failed:
 		return true
-	case tx.grows, tx.entry.bytes() > entryBytes:
+	case d.op.grows, oversized:
 		return false
-	case tx.usesReserve:
-		return tx.keepsHolders() && tx.reserveUse() == bitcask.ReserveAmple
+	case d.op.renews:
+		return facts.keepsHolders() && facts.reserveUse() == bitcask.ReserveAmple
 	}
 	return true
+}
+
+// savesEntry reports whether a client's write counts as a read if it has changed nothing. Otherwise
+// polls of empty queues, and renewals of leases or of lost locks, would use up the reserve.
+func (d *diskSpace) savesEntry() bool { return d.usesReserve() && !d.op.grows }
+
+// entryFacts is a Tx as diskFacts.
+type entryFacts Tx
+
+func (f *entryFacts) keepsHolders() bool             { return f.op.locks.keepHolders(f.overlay) }
+func (f *entryFacts) reserveUse() bitcask.ReserveUse { return (*Tx)(f).reserveUse() }
+
+// freesAll also requires that the store has keys. Such an entry may use the room that is kept for
+// elections, because merges can then free the whole disk.
+func (f *entryFacts) freesAll() bool {
+	const small = 64 << 10
+	e := f.entry
+	if !e.clears || e.bytes() > small {
+		return false
+	}
+	receipts, added := (*Tx)(f).receiptsIn()
+	keepsOnlySettings := len(e.effects)-receipts-codeIn(e) <= len(keyspace.Settings)
+	return keepsOnlySettings && f.store.Len() > len(e.effects)-added
+}
+
+// codeIn counts the records of scripts and functions in an entry.
+func codeIn(e *entry) (n int) {
+	for i := range e.effects {
+		if strings.HasPrefix(e.effects[i].key, keyspace.CodePrefix) {
+			n++
+		}
+	}
+	return n
 }
 
 func (tx *Tx) reserveUse() bitcask.ReserveUse {
@@ -35,29 +134,16 @@ func (tx *Tx) reserveUse() bitcask.ReserveUse {
 	return bitcask.ReserveAmple
 }
 
-func (l *leading) AsRenewal(write func()) {
-	grows := l.grows
-	write()
-	if l.full == bitcask.RoomForDeletes {
-		l.grows = grows
-		l.usesReserve = true
-	}
-}
-
-// savesEntry reports whether a client's write counts as a read if it has changed nothing. Otherwise
-// polls of empty queues, and renewals of leases or of lost locks, would use up the reserve.
-func (tx *Tx) savesEntry() bool {
-	return tx.full == bitcask.RoomForDeletes && tx.attempted && !tx.grows
-}
+func (l *leading) AsRenewal(write func()) { l.disks.asRenewal(write) }
 
 // keepsExpired reports whether expired keys only count as missing, for lack of room to delete them.
-func (tx *Tx) keepsExpired() bool { return tx.full == bitcask.Full && !tx.entry.clears }
+func (tx *Tx) keepsExpired() bool { return tx.disks.isFull() && !tx.entry.clears }
 
 // hideExpired takes the place of the deletion of an expired key; see hides.
 func (tx *Tx) hideExpired(key []byte, expireAt int64) {
 	switch {
 	case keyspace.IsFieldTimer(key): // the fields may have expired later than their timer
-		tx.hidExpired = true
+		tx.op.hidExpired = true
 	case !keyspace.IsReceipt(keyString(key)):
 		tx.hides(expireAt)
 	}
@@ -67,7 +153,7 @@ func (tx *Tx) hideExpired(key []byte, expireAt int64) {
 // advance the time in the log.
 func (tx *Tx) needsOnlyTime() bool {
 	env := txenv.Find(tx)
-	hid := tx.keepsExpired() && env.OnlyReads && tx.hidExpired
+	hid := tx.keepsExpired() && env.OnlyReads && tx.op.hidExpired
 	needsTime := hid || env.LogsTime
 	return needsTime && len(tx.overlay.undo) == 0
 }

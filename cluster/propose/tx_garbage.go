@@ -36,20 +36,19 @@ type garbage struct {
 	trees int
 }
 
-// hasBacklog reports whether flushed keys, dead collections and expired keys are worth a wait.
-func (tx *Tx) hasBacklog() bool {
-	m := &tx.memory
-	store := tx.engine()
+func (tx *estimator) flushPending() bool {
 	for scope := range keyspace.Scopes {
-		if tx.overlay.flushing(scope) && !tx.cleared { // its size is known only when it is applied
+		if tx.overlay.flushing(scope) {
 			return true
 		}
 	}
-	if m.noBacklog {
-		return false
-	}
-	excess := -m.room / 2 // only half, because the estimates are rough
-	g := garbage{store: store, bytes: min(max(m.limit/backlogShare, excess, 1), backlogBytes), trees: backlogTrees}
+	return false
+}
+
+// hasGarbage counts flushed keys, dead collections and expired keys.
+func (tx *estimator) hasGarbage(least int64) bool {
+	store := (*Tx)(tx).engine()
+	g := garbage{store: store, bytes: least, trees: backlogTrees}
 	for _, p := range tx.overlay.keys {
 		if e := &p.entry.effects[p.i]; e.kind == keyspace.Trash && !e.deleted {
 			g.addTree(e.value)
@@ -63,7 +62,6 @@ func (tx *Tx) hasBacklog() bool {
 		g.addTrash()
 	}
 	g.addExpired(tx.now)
-	m.noBacklog = !g.isBacklog()
 	return g.isBacklog()
 }
 
@@ -112,19 +110,10 @@ func (g *garbage) read(key []byte) []byte {
 	return value
 }
 
-// historyMakesRoom reports whether a write should wait until etcd's history is compacted. A call of
-// etcd's API holds up no other, so it waits for any amount. In a memory that is not full, the
-// history is given up only if the write then fits.
-func (tx *Tx) historyMakesRoom(g *growth) bool {
-	m := &tx.memory
-	state, _, err := tx.engine().Read(keyspace.EtcdState, math.MaxInt)
+func (tx *estimator) historyBytes() int64 {
+	state, _, err := (*Tx)(tx).engine().Read(keyspace.EtcdState, math.MaxInt)
 	if err != nil {
-		return false
+		return 0
 	}
-	history := mvcc.History(state) * versionBytes
-	worthWaiting := g.etcd || history >= m.limit/historyShare
-	if history <= 0 || !worthWaiting {
-		return false
-	}
-	return m.room <= 0 || g.bytes <= m.room+history
+	return mvcc.History(state) * versionBytes
 }

@@ -1,15 +1,93 @@
 package propose
 
 // The limit on memory (tx_memory.go) must know what an operation adds to the index before the
-// operation is applied. This file estimates that: it compares each changed key before and after.
+// operation is applied. This file connects a Tx to the limit, and makes that estimate: it compares
+// each changed key before and after.
 
 import (
 	"bytes"
+	"errors"
 	"strings"
+	"time"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
+	"github.com/raftcask/raftcask/internal/data/txenv"
 )
+
+// limitMemory gives a new transaction the present limit, and a claim for its commands.
+func (p *Proposer) limitMemory(tx *Tx, account *memoryAccount) {
+	tx.memory = newMemoryLimit(p.opts.Memory, (*estimator)(tx), account, &p.lowWater)
+	tx.claim.NearLimit = tx.memory.crowded
+	tx.holder = txenv.Hold(txenv.Env{Claim: &tx.claim, Values: tx})
+	if tx.long.isSelf() { // a long command holds up no other, so it may wait for memory
+		tx.claim.Pause = func() {}
+	}
+}
+
+// takeMemory charges the operation's effects, which begin at an index of the entry. It returns
+// ErrNoMemory or errAwaitsRoom if they do not fit. Further calls return the same.
+func (tx *Tx) takeMemory(first int) error {
+	m := &tx.memory
+	switch {
+	case m.limit == 0:
+		return nil
+	case tx.op.staged:
+		m.bypass()
+		return nil
+	case m.checked:
+		return m.verdict
+	}
+	d := tx.memoryDemand(first)
+	err := m.take(d)
+	for errors.Is(err, errAwaitsRoom) {
+		tx.claim.Shortage.Note()
+		if !tx.long.isSelf() {
+			break
+		}
+		err = tx.awaitRoom(d)
+	}
+	return err
+}
+
+// awaitRoom lets a long command pause, and checks it again. Running it again would cost more.
+func (tx *Tx) awaitRoom(d memoryDemand) error {
+	if _, frozen := tx.overlay.keys[string(keyspace.EtcdState)]; frozen {
+		return tx.memory.refuse(errFreesLater)
+	}
+	time.Sleep(roomPause)
+	if tx.long.self.long.failed() != nil {
+		return tx.memory.refuse(ErrNoMemory)
+	}
+	return tx.memory.retake(d)
+}
+
+func (tx *Tx) memoryDemand(first int) memoryDemand {
+	d := memoryDemand{
+		rank:       tx.claim.Rank,
+		fromClient: tx.op.fromClient,
+		addsData:   tx.disks.grows(),
+		flushes:    tx.op.flushes,
+		deletesAll: tx.op.flushes && tx.entry.clears,
+	}
+	for i := first; i < len(tx.entry.effects); i++ {
+		e := &tx.entry.effects[i]
+		d.mostBytes += e.presence().bytes(e.key)
+	}
+	return d
+}
+
+// estimator is a Tx as an indexEstimate.
+type estimator Tx
+
+func (tx *estimator) clearPending() bool { return tx.overlay.cleared != nil }
+
+func (tx *estimator) pendingBytes() (added int64) {
+	for key, p := range tx.overlay.keys {
+		added += change(key, tx.stored(key), p.entry.effects[p.i].presence())
+	}
+	return added
+}
 
 const (
 	// recordBytes is about what a record takes in the index, besides its key. The index has the key
@@ -69,7 +147,7 @@ type growth struct {
 	etcd bool
 }
 
-func (tx *Tx) growth() (g growth) {
+func (tx *estimator) growth() (g growth) {
 	for key, before := range tx.presenceBefore() {
 		p := tx.overlay.keys[key]
 		e := &p.entry.effects[p.i]
@@ -94,7 +172,7 @@ func (tx *Tx) growth() (g growth) {
 
 // presenceBefore returns the keys that the operation has changed, each as it was before. So the
 // earliest step on a key decides.
-func (tx *Tx) presenceBefore() map[string]presence {
+func (tx *estimator) presenceBefore() map[string]presence {
 	steps := tx.overlay.undo
 	effects := tx.entry.effects
 	before := map[string]presence{}
@@ -120,8 +198,8 @@ func (tx *Tx) presenceBefore() map[string]presence {
 }
 
 // stored returns what the engine has of a key, even if it has expired. It freezes no key.
-func (tx *Tx) stored(key string) presence {
-	it, found := tx.engine().Lookup([]byte(key))
+func (tx *estimator) stored(key string) presence {
+	it, found := (*Tx)(tx).engine().Lookup([]byte(key))
 	return presenceOf(found && tx.overlay.cleared == nil, it.ExpireAt)
 }
 

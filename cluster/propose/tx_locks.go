@@ -9,7 +9,6 @@ package propose
 import (
 	"bytes"
 
-	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
@@ -32,17 +31,20 @@ type lock struct {
 	usesReserve bool
 }
 
+// locks has the keys that an operation may renew. It is nil until there is one.
+type locks map[string]*lock
+
 // noteLock is called before a write replaces a record. It returns nil if the write is no part of a
 // renewal, or if that does not matter now.
 func (tx *Tx) noteLock(key []byte, old command.Meta) *lock {
-	if l := tx.locks[string(key)]; l != nil {
+	if l := tx.op.locks[string(key)]; l != nil {
 		return l
 	}
-	besideLong := tx.runningLong != nil && len(tx.locks) < maxLocks
-	if !besideLong && tx.full != bitcask.RoomForDeletes {
+	besideLong := tx.long.isBeside() && len(tx.op.locks) < maxLocks
+	if !besideLong && !tx.disks.usesReserve() {
 		return nil
 	}
-	expires := old.ExpireAt != 0 || tx.renews
+	expires := old.ExpireAt != 0 || tx.request.renews
 	mayBeLock := expires && old.ValueLen <= maxLockBytes && isClientKey(keyString(key))
 	if !mayBeLock {
 		return nil
@@ -53,10 +55,10 @@ func (tx *Tx) noteLock(key []byte, old command.Meta) *lock {
 	}
 	pending, _, _ := tx.overlay.find(key)
 	l := &lock{Meta: old, holder: holder, original: pending == nil || pending.write != tx.overlay.write}
-	if tx.locks == nil {
-		tx.locks = map[string]*lock{}
+	if tx.op.locks == nil {
+		tx.op.locks = locks{}
 	}
-	tx.locks[string(key)] = l
+	tx.op.locks[string(key)] = l
 	return l
 }
 
@@ -65,10 +67,10 @@ func (l *lock) isRenewedBy(e *effect) bool {
 	return !e.deleted && e.kind == l.Kind && e.expireAt != 0 && bytes.Equal(e.value, l.holder)
 }
 
-// onlyProlongs reports whether the operation renews a key in a way that a long command cannot
+// onlyProlong reports whether the operation renews a key in a way that a long command cannot
 // notice if it has seen only the value. The key must then not end any earlier.
-func (tx *Tx) onlyProlongs(key string) bool {
-	l := tx.locks[key]
+func (ls locks) onlyProlong(key string, pending *overlay) bool {
+	l := ls[key]
 	hadExpiry := l != nil && l.original && l.ExpireAt != 0
 	if !hadExpiry {
 		return false
@@ -76,19 +78,19 @@ func (tx *Tx) onlyProlongs(key string) bool {
 	if l.Kind&keyspace.HasNodes != 0 { // a node can change while its head stays the same
 		return false
 	}
-	e, _, _ := tx.overlay.find([]byte(key))
+	e, _, _ := pending.find([]byte(key))
 	return e != nil && l.isRenewedBy(e) && e.expireAt >= l.ExpireAt
 }
 
 // lendReserve lets the write of a lock use the room that full disks keep for renewals, subject to
-// keepsHolders. It returns false if the write must count as growth instead. l may be nil.
+// keepHolders. It returns false if the write must count as growth instead. l may be nil.
 func (tx *Tx) lendReserve(l *lock) bool {
-	needsReserve := l != nil && tx.full == bitcask.RoomForDeletes && !tx.entry.clears
+	needsReserve := l != nil && tx.disks.usesReserve() && !tx.entry.clears
 	if !needsReserve {
 		return false
 	}
 	l.usesReserve = true
-	tx.usesReserve = true
+	tx.disks.noteRenewal()
 	return true
 }
 
@@ -101,11 +103,11 @@ func (l *leading) MayRenew(key []byte) bool {
 	return tx.lendReserve(tx.noteLock(key, old))
 }
 
-// keepsHolders reports whether each lock of lendReserve is renewed or gone. Its expiry may be
+// keepHolders reports whether each lock of lendReserve is renewed or gone. Its expiry may be
 // earlier than before, because libraries renew with any time to live.
-func (tx *Tx) keepsHolders() bool {
-	for key, l := range tx.locks {
-		e, _, _ := tx.overlay.find([]byte(key))
+func (ls locks) keepHolders(pending *overlay) bool {
+	for key, l := range ls {
+		e, _, _ := pending.find([]byte(key))
 		written := e != nil && !e.deleted
 		if !l.usesReserve || !written {
 			continue

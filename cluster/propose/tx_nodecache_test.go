@@ -79,7 +79,7 @@ func TestCollectionsShowNothingOfUndoneCommands(t *testing.T) {
 			case rng.IntN(4) == 0:
 				failing := callOf(db, append([]string{"EVAL", "redis.call(unpack(ARGV)) redis.call(unpack(ARGV)) error('no')", "0"}, args...)...)
 				failing.Run(tx, scripts)
-			case rng.IntN(8) == 0 && tx.longStore == nil: // the attempt is stopped at some step of the command
+			case rng.IntN(8) == 0 && !tx.long.isSelf(): // the attempt is stopped at some step of the command
 				slow := callOf(db, args...)
 				tx.Attempt(func() {
 					tx.attempt.steps, tx.attempt.nextLook = 1<<30, 1<<30+rng.Int64N(12)

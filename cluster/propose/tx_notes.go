@@ -15,9 +15,11 @@ import (
 // Note adds a copy of a note to the entry. Like an effect, it is taken back if the operation fails.
 // Unlike an effect, it stays if a later Clear deletes all keys.
 func (tx *Tx) Note(n note.Note) {
-	// A message needs room on the disk like a value. The event of a deletion must not, or nothing
-	// could be deleted from a full disk.
-	tx.grows = tx.grows || n.Kind != note.Event
+	// A message needs room on the disk like a value. The note of a deletion or of a sweep must not,
+	// or nothing could be deleted from a full disk.
+	if n.Kind != note.Event && n.Kind != note.Sweep {
+		tx.NoteGrowth()
+	}
 	e := tx.entry
 	tx.overlay.undo = append(tx.overlay.undo, undo{kind: undoNote, notes: int32(len(e.notes))})
 	e.notes = note.Append(e.notes, n)
@@ -55,7 +57,7 @@ func (tx *Tx) notify(class note.Setting, event string, stored []byte) {
 
 // SetWriter says which client makes the next changes; 0 stands for any.
 func (tx *Tx) SetWriter(writer uint64) {
-	tx.overlay.writer = writer
+	tx.entry.writer = writer
 	tx.entry.writers = true
 }
 

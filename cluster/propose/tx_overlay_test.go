@@ -43,7 +43,7 @@ func TestOverlayAgainstModel(t *testing.T) {
 			o.begin()
 			next := maps.Clone(model)
 			operate(t, rng, tx, next)
-			if tx.err != nil {
+			if tx.op.failed() {
 				o.rollback(building, 0)
 			} else {
 				model = next
@@ -62,7 +62,7 @@ func TestLongCommandsAgainstModel(t *testing.T) {
 	for i := 0; i < 1000 && !t.Failed(); i++ {
 		mustAll(t, doLong(p, 1, func(tx *Tx, _ int) {
 			next := maps.Clone(model)
-			if operate(t, rng, tx, next); tx.err == nil {
+			if operate(t, rng, tx, next); !tx.op.failed() {
 				model = next
 			}
 		}))
@@ -103,7 +103,7 @@ func operate(t *testing.T, rng *rand.Rand, tx *Tx, model map[string]string) {
 			part, keep := maps.Clone(model), false
 			tx.Try(func() bool {
 				operate(t, rng, tx, part)
-				keep = tx.err == nil && rng.IntN(2) == 0
+				keep = !tx.op.failed() && rng.IntN(2) == 0
 				return keep
 			})
 			if keep {

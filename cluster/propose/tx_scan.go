@@ -22,10 +22,10 @@ func (tx *Tx) Scan(cursor uint64, count int, fn func(key []byte, m command.Meta)
 	return tx.store.ScanKeys(cursor, count, func(key []byte, it bitcask.Item) {
 		m := meta(it)
 		m.ExpireAt = tx.expiryOf(key, it)
-		// A key without a pending effect goes to fn even if it is in tx.scanned. Then Try has taken
-		// its effect back, and fn gets the key twice.
+		// A key without a pending effect goes to fn even if it is in tx.op.scanned. Then Try has
+		// taken its effect back, and fn gets the key twice.
 		if e, version, _ := tx.overlay.find(key); e != nil {
-			if _, seen := tx.scanned[string(key)]; seen || e.deleted {
+			if _, seen := tx.op.scanned[string(key)]; seen || e.deleted {
 				return
 			}
 			m = command.Meta{Version: version, ExpireAt: e.expireAt, ValueLen: len(e.value), Kind: e.kind}
@@ -37,18 +37,18 @@ func (tx *Tx) Scan(cursor uint64, count int, fn func(key []byte, m command.Meta)
 	})
 }
 
-// scanPending calls fn for the keys with a pending value, and adds them to tx.scanned, so that the
-// walk through the engine skips them. The walk could miss such a key even if the engine has it now,
-// because an entry that deletes it may be applied meanwhile.
+// scanPending calls fn for the keys with a pending value, and adds them to tx.op.scanned, so that
+// the walk through the engine skips them. The walk could miss such a key even if the engine has it
+// now, because an entry that deletes it may be applied meanwhile.
 //
 // An operation may begin a second walk before the first has ended, and may have changed keys in
-// between. If scanPending added these keys to tx.scanned, the first walk would skip them. So it
+// between. If scanPending added these keys to tx.op.scanned, the first walk would skip them. So it
 // leaves them out, and the second walk finds them in the engine. Keys that the engine does not have
-// are in tx.scanned already, because Put adds them.
+// are in tx.op.scanned already, because Put adds them.
 func (tx *Tx) scanPending(fn func(key []byte, m command.Meta)) {
-	first := tx.scanned == nil
+	first := tx.op.scanned == nil
 	if first {
-		tx.scanned = map[string]struct{}{}
+		tx.op.scanned = map[string]struct{}{}
 	}
 	for key, p := range tx.overlay.keys {
 		e := &p.entry.effects[p.i]
@@ -59,12 +59,12 @@ func (tx *Tx) scanPending(fn func(key []byte, m command.Meta)) {
 		if hidden {
 			continue
 		}
-		_, known := tx.scanned[key]
+		_, known := tx.op.scanned[key]
 		leftToEngine := !known && !first && tx.overlay.cleared == nil
 		if leftToEngine {
 			continue
 		}
-		tx.scanned[key] = struct{}{}
+		tx.op.scanned[key] = struct{}{}
 		fn([]byte(key), command.Meta{Version: p.entry.version(), ExpireAt: e.expireAt, ValueLen: len(e.value), Kind: e.kind})
 	}
 }

@@ -4,7 +4,7 @@ package main
 var feedChanges = []change{
 	// FLUSHALL shares an entry with earlier writes, so watchers never hear of these.
 	{"flush-swallows-writes", "cluster/propose TestEveryWriteStaysInTheLog", `the log has .*, want \[a=0\]\[flush\]`, edits{
-		{"cluster/propose/queue_request.go", `tx.cleared && used`, `tx.cleared && used && false`},
+		{"cluster/propose/tx_operation.go", `tx.op.beginsEntry && !wasEmpty`, `tx.op.beginsEntry && !wasEmpty && false`},
 	}},
 	// The nodes of a collection that is deleted or replaced stay for ever.
 	{"nodes-without-a-head", "cluster/propose TestOneHeadReachesEachNodeAfterAnyCommands", `<nil> \[`, edits{

@@ -14,10 +14,10 @@ var focusedChanges = []change{
 	}},
 	// A full memory refuses overwrites too.
 	{"overwrite-is-growth", simulation, `refusals`, edits{
-		{"cluster/propose/tx_memory.go", `if g.bytes <= 0 || tx.unrefusable() {`, `if tx.grows && g.bytes == 0 && m.room <= 0 && !tx.unrefusable() {
+		{"cluster/propose/tx_memory.go", `if g.bytes <= 0 || d.unrefusable() {`, `if d.addsData && g.bytes == 0 && m.room <= 0 && !d.unrefusable() {
 			return ErrNoMemory
 		}
-		if g.bytes <= 0 || tx.unrefusable() {`},
+		if g.bytes <= 0 || d.unrefusable() {`},
 	}},
 	// A write that gives up at a follower's gate stays in the line, and later takes room for ever.
 	{"gate-keeps-ghosts", simulation, `rest|refusals`, edits{
@@ -33,7 +33,7 @@ var focusedChanges = []change{
 	}},
 	// The receipt of a forwarded pipeline has OK for a command that a limit has refused.
 	{"receipt-hides-refusal", simulation, `commands|answers`, edits{
-		{"cluster/propose/queue_request.go", `tx.tellObserver(r.evaluated, refusal)`, `tx.tellObserver(r.evaluated, tx.refusal)`},
+		{"cluster/propose/queue_request.go", `tx.tellObserver(r.evaluated, result.refusal)`, `tx.tellObserver(r.evaluated, tx.op.refusal)`},
 	}},
 	// The sweep drops a deletion at the revision of the compaction, which a watch must still get.
 	{"sweep-drops-last-deletion", simulation, `etcd events`, edits{

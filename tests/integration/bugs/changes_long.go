@@ -8,7 +8,7 @@ var longChanges = []change{
 	}},
 	// Others write a key that the long command has read.
 	{"keys-are-not-frozen", "cluster/propose TestLongCommandLosesNoUpdate", `early is "1"`, edits{
-		{"cluster/propose/long_frozen.go", `held = held || f.has(key, tx)`, `held = false`},
+		{"cluster/propose/long_frozen.go", `held = held || f.has(key, w)`, `held = false`},
 	}},
 	// The long command reads a key whose last write is still in flight.
 	{"long-command-reads-past-a-write", "cluster/propose TestLongCommandLosesNoUpdate", `late is "1"`, edits{
@@ -16,11 +16,11 @@ var longChanges = []change{
 	}},
 	// Others create keys in a range that the long command has walked.
 	{"ranges-are-not-frozen", "cluster/propose TestLongCommandHoldsOnlyThoseWhoWriteItsKeys", `beside DELPREFIX p: <nil>`, edits{
-		{"cluster/propose/tx_walk.go", `tx.longStore.long.freezePrefix(prefix)`, ``},
+		{"cluster/propose/tx_walk.go", `tx.long.self.long.freezePrefix(prefix)`, ``},
 	}},
 	// A flush passes a long command, which then writes heads without their nodes.
 	{"flush-passes-a-long-command", "cluster/propose TestLongCommandHoldsOnlyThoseWhoWriteItsKeys", `FLUSHALL beside`, edits{
-		{"cluster/propose/long_frozen.go", `held := tx.cleared || f.scope == scopeAll`, `held := f.scope == scopeAll`},
+		{"cluster/propose/long_frozen.go", `held := w.flushes || f.scope == scopeAll`, `held := f.scope == scopeAll`},
 	}},
 	// Writes fail, or miss its effects, while the last entry of a long command is applied.
 	{"slow-apply-fails-others", "cluster/propose TestSlowLastEntryOfALongCommandFailsNobody", `its time was over`, edits{
@@ -28,7 +28,7 @@ var longChanges = []change{
 	}},
 	// WATCH misses a key that was created and deleted while the transaction ran.
 	{"long-transaction-misses-writes", "cluster/propose TestWatchSeesWritesBesideALongCommand", `key of another: false`, edits{
-		{"cluster/propose/tx.go", `tx.longStore != nil && tx.longStore.writtenSince(key, index)`, `false`},
+		{"cluster/propose/tx.go", `tx.long.isSelf() && tx.long.self.writtenSince(key, index)`, `false`},
 	}},
 	// A long command is proposed after its client was told UNKNOWN.
 	{"long-command-outlives-its-deadline", "cluster/propose TestLongCommandIsNotProposedAfterItsDeadline", `applied after its client was told UNKNOWN: true`, edits{
@@ -44,7 +44,7 @@ var longChanges = []change{
 	}},
 	// A lease ends while its renewal waits for a long command.
 	{"held-renewal-is-too-late", "cluster/propose TestDeadHoldersLeaseEndsOnTimeBesideALongCommand", `renewed in time has ended`, edits{
-		{"cluster/propose/long_frozen.go", `l.spared.add(l.id, tx.renewals)`, ``},
+		{"cluster/propose/long_frozen.go", `l.spared.add(l.id, renewals)`, ``},
 	}},
 	// The next leader ends the leases that the last one has spared.
 	{"next-leader-ends-spared-leases", "cluster/propose TestRenewalThatALongCommandHoldsOutlastsTheLeader", `sent in time got`, edits{
