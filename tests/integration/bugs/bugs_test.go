@@ -43,3 +43,32 @@ func TestChangesFitTheCode(t *testing.T) {
 		}
 	}
 }
+
+func TestPartsTogetherHaveEachChangeOnce(t *testing.T) {
+	names := func(part string) (list []string) {
+		chosen, err := choose(nil, part)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, c := range chosen {
+			list = append(list, c.name)
+		}
+		return list
+	}
+	all := slices.Sorted(slices.Values(names("1/1")))
+	together := slices.Sorted(slices.Values(slices.Concat(names("1/3"), names("2/3"), names("3/3"))))
+	if len(all) != len(changes)+len(alsoSimulated) || !slices.Equal(together, all) {
+		t.Errorf("three parts have %d changes, and the whole has %d", len(together), len(all))
+	}
+}
+
+func TestMistypedChoiceIsNoSuccess(t *testing.T) {
+	for _, part := range []string{"", "2", "0/3", "4/3", "1/0", "1/3x"} {
+		if _, err := choose(nil, part); err == nil {
+			t.Errorf("part %q was accepted", part)
+		}
+	}
+	if _, err := choose([]string{"no-such-change"}, "1/1"); err == nil {
+		t.Error("a name that matches nothing was accepted")
+	}
+}

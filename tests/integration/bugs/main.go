@@ -4,6 +4,7 @@
 // fails for the right reason.
 //
 //	make bugs                                    all of them
+//	make bugs PART=2/6                           the second of six parts, which take about equally long
 //	make bugs BUGS=sim/                          those that the simulation must notice
 //	go run ./tests/integration/bugs clock log    those whose name contains one of the words
 //
@@ -14,6 +15,7 @@ package main
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -24,7 +26,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -33,8 +34,13 @@ import (
 const maxRuns = 5
 
 func main() {
+	part := flag.String("part", "1/1", "run only part `I/N` of the chosen changes")
+	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	err := run(ctx, os.Args[1:])
+	chosen, err := choose(flag.Args(), *part)
+	if err == nil {
+		err = run(ctx, chosen)
+	}
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "bugs:", err)
@@ -42,48 +48,85 @@ func main() {
 	}
 }
 
-func run(ctx context.Context, words []string) (err error) {
+// choose returns a part of the changes whose name contains one of the words, or of all changes if
+// there are no words. The searches come first, because they take longest. They are dealt out to the
+// parts in turn, like the other changes.
+func choose(words []string, part string) ([]change, error) {
+	var number, parts int
+	_, err := fmt.Sscanf(part+"\n", "%d/%d\n", &number, &parts)
+	if err != nil || number < 1 || number > parts {
+		return nil, fmt.Errorf("part %q: write I/N, with I from 1 to N, such as 2/6", part)
+	}
+	var searches, tests []change
+	for _, c := range slices.Concat(changes, simulatedChanges()) {
+		switch {
+		case len(words) > 0 && !slices.ContainsFunc(words, c.matches):
+		case c.test == simulation:
+			searches = append(searches, c)
+		default:
+			tests = append(tests, c)
+		}
+	}
+	var chosen []change
+	for i, c := range slices.Concat(searches, tests) {
+		if i%parts == number-1 {
+			chosen = append(chosen, c)
+		}
+	}
+	if len(chosen) == 0 {
+		return nil, fmt.Errorf("part %s of the changes named %q is empty", part, words)
+	}
+	return chosen, nil
+}
+
+func (c change) matches(word string) bool {
+	return strings.Contains(c.name, word) || (word == simulatedPrefix && c.test == simulation)
+}
+
+// run tries the changes. Its error names those that were missed, and after an interruption also
+// those that have no result.
+func run(ctx context.Context, chosen []change) (err error) {
 	dir, err := os.MkdirTemp("", "raftcask-bugs-")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	chosen := slices.DeleteFunc(slices.Concat(changes, simulatedChanges()), func(c change) bool {
-		return len(words) > 0 && !slices.ContainsFunc(words, func(w string) bool {
-			return strings.Contains(c.name, w) || w == simulatedPrefix && c.test == simulation
-		})
-	})
 	if err := build(ctx, dir, chosen); err != nil {
 		return err
 	}
 
-	var missed atomic.Int32
+	caught := make([]bool, len(chosen))
 	var workers sync.WaitGroup
-	next := make(chan change)
+	next := make(chan int)
 	for range 2 * runtime.GOMAXPROCS(0) { // most of these tests only wait until a deadline
 		workers.Go(func() {
-			for c := range next {
+			for i := range next {
 				began := time.Now()
-				caught, verdict := c.try(ctx, dir)
-				if ctx.Err() != nil {
-					continue
+				var verdict string
+				caught[i], verdict = chosen[i].try(ctx, dir)
+				if caught[i] || ctx.Err() == nil {
+					fmt.Printf("%3d/%d %-36s %s (%.0f s)\n", i+1, len(chosen), chosen[i].name, verdict, time.Since(began).Seconds())
 				}
-				if !caught {
-					missed.Add(1)
-				}
-				fmt.Printf("%-34s %s (%.0f s)\n", c.name, verdict, time.Since(began).Seconds())
 			}
 		})
 	}
-	for _, c := range chosen {
-		next <- c
+	for i := range chosen {
+		next <- i
 	}
 	close(next)
 	workers.Wait()
-	if n := missed.Load(); n > 0 {
-		return fmt.Errorf("%d of %d were not caught", n, len(chosen))
+
+	var left []string
+	for i, c := range chosen {
+		if !caught[i] {
+			left = append(left, c.name)
+		}
 	}
-	return ctx.Err()
+	fmt.Printf("%d of %d were caught\n", len(chosen)-len(left), len(chosen))
+	if len(left) > 0 {
+		return fmt.Errorf("to try the others again: make bugs BUGS='%s'", strings.Join(left, " "))
+	}
+	return nil
 }
 
 // build puts the tests and the programs that they start into dir, with all changes in them.
