@@ -29,6 +29,8 @@ type claim struct {
 	// attempts numbers the attempts. A handed lock counts only if it names the latest one, because
 	// the lock's end follows from the time at which that attempt was sent.
 	attempts int64
+	// sent is when the latest attempt began. The life of the lock or the place counts from then.
+	sent time.Time
 	// ticket is the claim's position in the line. It is 0 until the claim has joined.
 	ticket int64
 	// token is the fencing token. It is 0 until the claim holds the lock.
@@ -49,21 +51,6 @@ const (
 	mannerPlain manner = "plain" // use neither the line nor RANGE
 )
 
-// answer is the result of an attempt.
-type answer struct {
-	// sent is when the attempt began. The life of the lock or the place counts from then.
-	sent time.Time
-	// holds is true if the claim is the holder. Its token may still be 0, which means none.
-	holds bool
-	token int64
-	// pause is the time after which the lock may be free without notice.
-	pause time.Duration
-	// inLine is true if the claim has a place, and first if no other place is ahead of it.
-	inLine, first bool
-	// revision precedes the attempt. It is not positive if it is unknown.
-	revision int64
-}
-
 // acquire returns the token, and the time at which the holder must give up unless it renews.
 func (c *claim) acquire(ctx context.Context, m manner) (token int64, until time.Time, _ error) {
 	w := newWatcher(c)
@@ -71,7 +58,7 @@ func (c *claim) acquire(ctx context.Context, m manner) (token int64, until time.
 	waited := false
 	for {
 		a, err := c.attempt(ctx, m)
-		until = renewal.End(a.sent, c.ttl)
+		until = renewal.End(c.sent, c.ttl)
 		switch {
 		case waited && isOutOfMemory(err): // a standby must still be there when memory is free again
 			w.wait(ctx, w.nextPause())
@@ -89,11 +76,11 @@ func (c *claim) acquire(ctx context.Context, m manner) (token int64, until time.
 		default:
 			waited = true
 			w.follow(ctx, a)
-			token = w.wait(ctx, min(a.pause, time.Until(a.sent.Add(c.ttl/3)), longestWait))
+			token = w.wait(ctx, min(a.pause, time.Until(c.sent.Add(c.ttl/3)), longestWait))
 			// A handed lock ends when the place would have ended. With less than half of that time
 			// left, the first renewal might not survive a failover.
 			life := min(c.ttl, longestPlace)
-			until = renewal.End(a.sent, life)
+			until = renewal.End(c.sent, life)
 			rises := token > max(a.revision, 0) // a holder of 0.11 may hand over a lower one
 			if rises && time.Until(until) > life/2 {
 				return token, until, nil
@@ -127,24 +114,20 @@ func (c *claim) send(ctx context.Context, m manner) (answer, error) {
 		ctx = handover.Await(ctx)
 	}
 	c.attempts++
-	sent := time.Now()
+	c.sent = time.Now()
 	reply, err := c.eval(ctx, "attempt", string(m), c.attempts, fate, c.ticket)
 	if err != nil {
 		c.inDoubt = c.inDoubt || errors.Is(err, client.ErrOutcomeUnknown)
 		return answer{}, err
 	}
-	var token, pauseMillis, ticket, revision, first int64
-	if err := scan(reply, &token, &pauseMillis, &ticket, &revision, &first); err != nil {
+	a, err := parseAnswer(reply)
+	if err != nil {
 		return answer{}, err
 	}
-	a := answer{
-		sent: sent, holds: token >= 0, token: token, pause: time.Duration(pauseMillis) * time.Millisecond,
-		inLine: ticket > 0, first: first == 1, revision: revision,
+	if a.inLine() || m == mannerPoll {
+		c.ticket = a.ticket
 	}
-	if a.inLine || m == mannerPoll {
-		c.ticket = ticket
-	}
-	c.stored = c.stored || a.holds || a.inLine
+	c.stored = c.stored || a.holds || a.inLine()
 	return a, nil
 }
 
@@ -155,19 +138,6 @@ func (c *claim) eval(ctx context.Context, function string, args ...any) (any, er
 
 // place returns the key of the claim's place in the line.
 func (c *claim) place() string { return c.name + placeInfix + c.id }
-
-// scan reads a reply that is a list of integers.
-func scan(reply any, into ...*int64) error {
-	fields, _ := reply.([]any)
-	ok := len(fields) == len(into)
-	for i := 0; ok && i < len(into); i++ {
-		*into[i], ok = fields[i].(int64)
-	}
-	if !ok {
-		return fmt.Errorf("unexpected answer %.100v", reply)
-	}
-	return nil
-}
 
 func isOutOfMemory(err error) bool {
 	refused, ok := errors.AsType[*client.ServerError](err)

@@ -91,13 +91,13 @@ func depart(ctx context.Context, request func(context.Context) (released bool, e
 
 func (c *claim) leaveByScript(ctx context.Context) (released bool, err error) {
 	reply, err := c.eval(ctx, "leave", strconv.FormatBool(c.inDoubt))
-	return reply == int64(1), err
+	return wasHolder(reply), err
 }
 
 // leaveByDeleting deletes the place first, so that nobody hands the lock to the claim afterwards.
 func (c *claim) leaveByDeleting(ctx context.Context) (released bool, err error) {
 	if c.ticket > 0 || c.inDoubt {
-		_, _ = c.client.Do(ctx, "DELEX", c.place(), "IFNE", "left") // otherwise the place expires
+		_, _ = c.client.Do(ctx, "DELEX", c.place(), "IFNE", placeLeft) // otherwise the place expires
 	}
 	err = c.client.DeleteIfEquals(ctx, c.name, []byte(c.id))
 	if errors.Is(err, client.ErrConditionFailed) {

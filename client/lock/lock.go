@@ -16,8 +16,8 @@
 // Waiters get the lock in the order of their arrival. A lock's keys all begin with its name. Only
 // the name followed by ":token" stays when the lock is free, unless Options.LeaveNoKeys is set.
 //
-// script.go has the keys and the rules. claim.go takes a lock, wait.go watches for its handover,
-// and leave.go gives it up.
+// script.go has the keys and the rules, and reply.go what the script answers. claim.go takes a
+// lock, wait.go watches for its handover, and leave.go gives it up.
 package lock
 
 import (

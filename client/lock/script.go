@@ -79,9 +79,8 @@ end
 
 // lineLua keeps the line of waiters.
 //
-// A place holds "ATTEMPT FATE": the number of the attempt that wrote it, and whether the waiter
-// keeps or drops the counter. Each waiter watches its place. The function notify appends a token,
-// or 0 to ask for another attempt.
+// Each waiter watches its place, which join writes and notify changes. The type notification
+// (reply.go) describes its values.
 //
 // A handed lock expires when the place would have expired. So the waiter can tell the lock's end by
 // its own clock, however late it hears of the lock. And waiters that die together are all gone
@@ -192,12 +191,13 @@ end
 
 // operationsLua has what callers ask for. Both functions may be repeated.
 //
-// attempt takes the lock, or else joins the line or renews the caller's place. It returns the
-// fields of an answer. A waiter must return within the shortest life of a place, because
-// the lock may be handed to a waiter that then dies.
+// reply.go describes what they return.
 //
-// leave gives up the lock and the place, and returns 1 if the caller was the holder. If an attempt
-// may still be on its way, the place says "left" for one time to live, which makes the attempt void.
+// attempt takes the lock, or else joins the line or renews the caller's place. A waiter must return
+// within the shortest life of a place, because the lock may be handed to a waiter that then dies.
+//
+// leave gives up the lock and the place. If an attempt may still be on its way, the place says
+// "left" for one time to live, which makes the attempt void.
 const operationsLua = `
 local function join(number, fate, ticket, pause)
   local revision = clusterRevision(place(me))

@@ -7,8 +7,6 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -46,10 +44,9 @@ type watcher struct {
 
 // notice ends a wait. With a token or an error, it is the last one of its watch.
 type notice struct {
-	// attempt is the number in the place, or 0 if the notice is not from the place.
-	attempt int64
-	token   int64
-	err     error
+	// notification is zero if the notice is not from the place.
+	notification
+	err error
 }
 
 func (n notice) isLast() bool { return n.token > 0 || n.err != nil }
@@ -64,7 +61,7 @@ func (w *watcher) follow(ctx context.Context, a answer) {
 	if w.claim.ticket > 0 {
 		keys = append(keys, w.claim.place())
 	}
-	if a.first || !a.inLine {
+	if a.first || !a.inLine() {
 		keys = append(keys, w.claim.name)
 	}
 	if w.polls() || slices.Equal(keys, w.keys) {
@@ -141,15 +138,13 @@ func (c *claim) watch(ctx context.Context, keys []string, revision int64, notice
 }
 
 // lastNotice finds the last event that has removed a key, or has notified the claim.
-func (c *claim) lastNotice(events []client.Event) (n notice, found bool) {
+func (c *claim) lastNotice(events []client.Event) (_ notice, found bool) {
 	for _, e := range slices.Backward(events) {
 		if e.Kind != client.EventSet {
 			return notice{}, true
 		}
-		if words := strings.Fields(string(e.Value)); e.Key != c.name && len(words) == 3 {
-			n.attempt, _ = strconv.ParseInt(words[0], 10, 64) // 0 leads to another attempt
-			n.token, _ = strconv.ParseInt(words[2], 10, 64)   // the same
-			return n, true
+		if n, notified := parseNotification(e.Value); notified && e.Key != c.name {
+			return notice{notification: n}, true
 		}
 	}
 	return notice{}, false
