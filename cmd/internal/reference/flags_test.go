@@ -12,21 +12,8 @@ import (
 
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/program"
-	"github.com/raftcask/raftcask/internal/sys/flagset"
+	"github.com/raftcask/raftcask/internal/server/settings"
 )
-
-// topics sorts the settings by their names. A setting belongs to the first topic that matches.
-var topics = []struct{ title, pattern string }{
-	{"Node", `^(config|id|data|stop-timeout)$`},
-	{"Addresses", `-(addr|advertise)$`},
-	{"Cluster", `^(bootstrap-|join|non-voter|voters|replace-|manual-repair|max-level|read-lease|zone)`},
-	{"Security", `^(secret|password|reset-|insecure|http-api|m?tls-|peer-)`},
-	{"Clients and scripts", `^(max-|client-|script-|redis-mode|single-redis|leader-wait|idle-timeout|redeliver|sentinel-)`},
-	{"etcd's API", `^etcd-`},
-	{"Storage", `-bytes$`},
-	{"Logs", `log`},
-	{"Others", ``},
-}
 
 // fromMemory has the settings whose defaults depend on the machine.
 var fromMemory = []string{"client-memory", "script-memory", "max-memory"}
@@ -37,21 +24,15 @@ func serveFlags() *pflag.FlagSet {
 }
 
 func settingsTable() (text string) {
-	rows := make([]string, len(topics))
-	serveFlags().VisitAll(func(f *pflag.Flag) {
-		if f.Hidden || f.Name == flagset.CheckFlag {
-			return
-		}
-		i := slices.IndexFunc(topics, func(t struct{ title, pattern string }) bool { return regexp.MustCompile(t.pattern).MatchString(f.Name) })
-		name, initial, meaning := flagCells(f)
-		if slices.Contains(fromMemory, f.Name) {
-			initial = "[follows the memory](#memory)"
-		}
-		rows[i] += row(name+"<br>"+variable(f.Name), initial, meaning)
-	})
-	for i, topic := range topics {
-		if rows[i] != "" {
-			text += "\n## " + topic.title + "\n" + head("Flag and variable", "Default", "Meaning") + rows[i]
+	flags := serveFlags()
+	for _, topic := range settings.Topics() {
+		text += "\n## " + topic.Title + "\n" + head("Flag and variable", "Default", "Meaning")
+		for _, flag := range topic.Flags {
+			name, initial, meaning := flagCells(flags.Lookup(flag))
+			if slices.Contains(fromMemory, flag) {
+				initial = "[follows the memory](#memory)"
+			}
+			text += row(name+"<br>"+variable(flag), initial, meaning)
 		}
 	}
 	return text
