@@ -49,6 +49,8 @@ func TestOpenPageTellsTheTruthThroughFailures(t *testing.T) {
 	leader.Kill()
 	b.sees(".verdict", "Writes go on, but the cluster can lose no further node", "raftcask cluster replace "+leader.ID)
 	b.sees(card(leader), "does not answer", "figures from")
+	b.sees("#checks summary", "2 as above")
+	b.holds("!/does not answer|next failure/.test(document.querySelector('#checks > .findings').textContent)")
 	b.sees(card(third), "Do not stop")
 	b.sees(".events", leader.ID+" stopped answering", c.Leader().ID+" was elected")
 

@@ -6,7 +6,7 @@ import { encode } from './bytes.js';
 import { facts, h, patch, sign, svg } from './dom.js';
 import { clock, count, latency, plural, sentence, size } from './format.js';
 import { link } from './route.js';
-import { isFull, judge } from './verdict.js';
+import { isFull, judge, restates } from './verdict.js';
 
 /** @typedef {import('./cluster.js').Member} Member */
 /** @typedef {import('./cluster.js').Overview} Overview */
@@ -32,7 +32,9 @@ export function overviewPage() {
       patch(verdict, o ? headline(o) : h('p', 'muted', state.failure ? '' : 'Asking the node…'));
       patch(nodes, o && o.cluster.members.map((m) => card(o, m)));
       const all = o && o.findings || [];
-      const [urgent, others] = [all.filter((f) => f.status === 'action'), all.filter((f) => f.status !== 'action')];
+      const shown = o && !isOld() && judge(o);
+      const urgent = all.filter((f) => f.status === 'action' && !(shown && restates(shown, f)));
+      const others = all.filter((f) => !urgent.includes(f));
       checks.hidden = all.length === 0;
       patch(findings, urgent.map(finding));
       patch(tally, urgent.length > 0 ? 'The other checks of ' : 'The checks of ', h('span', 'data', 'raftcask doctor'), ': ', tallyOf(others));
@@ -65,8 +67,8 @@ function finding(f) {
 
 /** @param {import('./cluster.js').Finding[]} findings */
 function tallyOf(findings) {
-  const [fine, notes, unknown] = ['ok', 'note', 'unknown'].map((status) => findings.filter((f) => f.status === status).length);
-  return [`${fine} fine`, notes && plural(notes, 'note'), unknown && `${unknown} not known`].filter(Boolean).join(', ');
+  const [restated, fine, notes, unknown] = ['action', 'ok', 'note', 'unknown'].map((status) => findings.filter((f) => f.status === status).length);
+  return [restated && `${restated} as above`, `${fine} fine`, notes && plural(notes, 'note'), unknown && `${unknown} not known`].filter(Boolean).join(', ');
 }
 
 /** @param {Member} m */

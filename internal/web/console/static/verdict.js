@@ -13,6 +13,8 @@ import { duration, list, plural, sentence } from './format.js';
  * @property {string} next
  * @property {string} [command]
  * @property {boolean} [stopNone] next says that no node may be stopped
+ * @property {string[]} [checks] the checks of the doctor whose findings it restates
+ * @property {string[]} [about] the nodes for which it does so
  */
 
 // An election takes a second or two. A cluster that has no leader for longer has another problem.
@@ -25,6 +27,16 @@ const names = (members) => list(members.map((m) => m.id));
 export const isFull = (m) => (m.problem || '').includes('disk is full');
 
 /**
+ * Reports whether the verdict says what a finding says, so that the page need not show both.
+ * @param {Verdict} verdict
+ * @param {import('./cluster.js').Finding} finding
+ */
+export const restates = ({ checks = [], about = [] }, { check, nodes = [] }) => checks.includes(check) && nodes.every((id) => about.includes(id));
+
+/** @param {Member[]} members */
+const ids = (members) => members.map((m) => m.id);
+
+/**
  * @param {import('./cluster.js').Overview} o
  * @returns {Verdict}
  */
@@ -32,7 +44,8 @@ export function judge(o) {
   if (o.cluster.cluster_id === '' || o.cluster.voters === 0) {
     return {
       tone: 'warn', brief: 'No cluster', says: `${o.node} is in no cluster yet.`,
-      next: 'Start the other nodes with --join. If this is a new cluster, found it once they run:', command: 'raftcask cluster init',
+      next: 'Start the other nodes with --join. If this is a new cluster, create it once they run:', command: 'raftcask cluster init',
+      checks: ['majority'],
     };
   }
   return o.cluster.writes ? withWrites(o) : withoutWrites(o);
@@ -50,11 +63,15 @@ function withWrites({ cluster, findings = [] }) {
     return {
       tone: 'bad', brief: 'Memory is full', says: 'New keys are refused: the keys fill the memory.',
       next: 'Reads, overwrites and deletions go on. Delete keys, or give the nodes more memory or a higher --max-memory.',
+      checks: ['memory'], about: ids(cluster.members),
     };
   }
   if (unwell.length > 0) {
     const first = unwell.find((m) => m.vote === 'voter') || unwell[0];
-    return { tone: 'warn', brief: `${names(unwell)} ${unwell.length > 1 ? 'need' : 'needs'} attention`, says: `Writes go on, ${cluster.can_lose === 0 ? 'but' : 'and'} ${spare}.`, ...remedy(first, cluster.members) };
+    return {
+      tone: 'warn', brief: `${names(unwell)} ${unwell.length > 1 ? 'need' : 'needs'} attention`, says: `Writes go on, ${cluster.can_lose === 0 ? 'but' : 'and'} ${spare}.`,
+      checks: ['majority', 'nodes'], about: [first.id], ...remedy(first, cluster.members),
+    };
   }
   if (cluster.can_lose === 0) {
     return {
@@ -82,9 +99,10 @@ function remedy(m, members) {
   if (!answers(m)) {
     return { next: `${m.id} does not answer. Start it again. If it is lost for good, start a new node and run:`, command: `raftcask cluster replace ${m.id} NEW` };
   }
-  if (isFull(m)) return { next: `The disk of ${m.id} is full. Make room there, and it catches up by itself.` };
+  if (isFull(m)) return { next: `The disk of ${m.id} is full. Make room there, and it catches up by itself.`, checks: ['majority', 'nodes', 'disk'] };
   if (/behind|has applied/.test(m.problem || '')) return { next: `${m.id} is ${plural(m.behind, 'entry', 'entries')} behind. Stop no node until it has caught up.`, stopNone: true };
-  return { next: `${m.id} is not ready. ${m.problem ? sentence(m.problem) : ''} If this lasts, run:`, command: 'raftcask doctor' };
+  // The doctor's finding has the cause and the remedy.
+  return { next: `${m.id} is not ready. If this lasts, run:`, command: 'raftcask doctor', checks: ['majority'] };
 }
 
 /**
@@ -103,7 +121,7 @@ function byHand(m, disk) {
 function withoutWrites(o) {
   const { cluster } = o;
   const stuck = cluster.members.find((m) => m.disk?.stage === 'manual' && m.disk.command?.startsWith('raftcask recover'));
-  if (stuck?.disk) return { tone: 'bad', brief: 'Needs a person', says: 'The cluster takes no writes until a person decides.', ...byHand(stuck, stuck.disk) };
+  if (stuck?.disk) return { tone: 'bad', brief: 'Needs a person', says: 'The cluster takes no writes until a person decides.', checks: ['majority', 'nodes'], about: [stuck.id], ...byHand(stuck, stuck.disk) };
   const voters = votersOf(cluster);
   const silent = voters.filter((m) => !answers(m));
   const full = voters.filter(isFull);
@@ -112,13 +130,13 @@ function withoutWrites(o) {
     return {
       tone: 'bad', brief: 'No majority', says: `${o.node} reaches no majority, and takes no writes.`,
       next: `${names(silent)} ${silent.length > 1 ? 'do' : 'does'} not answer. If they run, ${o.node} is cut off, and they may be serving without it. If not, start them again. Only if they are lost for good, read:`,
-      command: 'raftcask recover --help',
+      command: 'raftcask recover --help', checks: ['majority', 'nodes'], about: ids(silent),
     };
   }
   if (full.length > 0 && voters.length - silent.length - full.length < cluster.quorum) {
     return {
       tone: 'bad', brief: 'Disks are full', says: `Writes are refused: ${full.length > 1 ? `the disks of ${names(full)} are` : `the disk of ${names(full)} is`} full.`,
-      next: 'Make room or delete keys. Writes then resume by themselves.',
+      next: 'Make room or delete keys. Writes then resume by themselves.', checks: ['majority', 'nodes', 'disk'], about: ids(full),
     };
   }
   const voting = voters.filter((m) => answers(m) && !isQuarantined(m));
@@ -126,8 +144,9 @@ function withoutWrites(o) {
     return {
       tone: 'warn', brief: 'Election', says: 'The nodes are electing a leader.',
       next: `${voters.length - silent.length} of ${voters.length} voters answer, which is enough. Writes resume by themselves, and no acknowledged write is lost.`,
+      checks: ['majority'],
     };
   }
   const reasons = voters.filter((m) => m.problem).map((m) => `${m.id}: ${sentence(m.problem || '')}`);
-  return { tone: 'bad', brief: 'No writes', says: `${o.node} has taken no writes for ${duration(since)}.`, next: `${reasons.join(' ')} To find the cause, run:`, command: 'raftcask doctor' };
+  return { tone: 'bad', brief: 'No writes', says: `${o.node} has taken no writes for ${duration(since)}.`, next: `${reasons.join(' ')} To find the cause, run:`, command: 'raftcask doctor', checks: ['majority'] };
 }
