@@ -300,7 +300,7 @@ func (n *Node) welcomed(from string, req welcomeRequest, a *answerHead) error {
 		case id.ClusterID != "":
 			a.refuse("it belongs to cluster %s", id.ClusterID)
 		case id.Prepared != nil:
-			a.refuse("it takes part in founding cluster %s", id.Prepared.ClusterID)
+			a.refuse("it is bootstrapping cluster %s", id.Prepared.ClusterID)
 		default:
 			id.ClusterID = req.ClusterID
 			n.log.Info("joined a cluster: its leader has accepted this node, and sends it the data", "cluster_id", req.ClusterID, "by", from)

@@ -21,6 +21,10 @@ import (
 //
 // The times prove nothing if a release without them is involved, or if the clocks have gone back.
 // The majority is then quarantined until the returning node has answered a survey (heal_survey.go).
+//
+// Comparing times needs no round trip, which a node that is loading its keys could not answer. It
+// costs 21 bytes for each watermark, and one empty entry after a start or an outage that no write
+// follows.
 
 // fork says that another node has abandoned this node's history.
 type fork struct {
@@ -31,7 +35,7 @@ type fork struct {
 // checkHistory returns an error if the last applied entry of another node proves another history.
 func (g *Group) checkHistory(id string, theirs watermark.Entry) error {
 	if own := g.watermark(); own.Abandons(theirs) || theirs.Abandons(own) {
-		return fmt.Errorf("%s has another history than this node: a data directory was set back", datadir.NameOf(id))
+		return fmt.Errorf("%s has another history than this node: a data directory was rolled back", datadir.NameOf(id))
 	}
 	return nil
 }

@@ -97,9 +97,9 @@ func (q *quarantine) noteRollback(term uint64, evidence string, knownMembers []s
 	if !first {
 		return
 	}
-	q.log.Error("the data directory was set back to an earlier state; this node takes no part in the cluster until it has the present data", "evidence", evidence)
+	q.log.Error("the data directory was rolled back to an earlier state; this node is in quarantine until it has the current data", "evidence", evidence)
 	if err := q.identity.Update(func(id *datadir.Identity) error { id.SetBack, id.Witnesses = evidence, knownMembers; return nil }); err != nil {
-		q.log.Warn("cannot save that the data directory was set back", "error", err)
+		q.log.Warn("cannot save that the data directory was rolled back", "error", err)
 	}
 	q.wake.Notify()
 }
@@ -107,8 +107,8 @@ func (q *quarantine) noteRollback(term uint64, evidence string, knownMembers []s
 // noteLastCopy quarantines this node for as long as it runs.
 func (q *quarantine) noteLastCopy(evidence string) {
 	q.cause.Store(&quarantineCause{fault: datadir.LastCopy, detail: evidence, since: time.Now()})
-	q.log.Error("ACKNOWLEDGED WRITES MAY BE LOST: this node has committed entries that the cluster lacks, because other data directories were set back; "+
-		"it keeps them, and takes no part in the cluster", "evidence", evidence, "advice", triage.LastCopyAdvice)
+	q.log.Error("ACKNOWLEDGED WRITES MAY BE LOST: this node has committed entries that the cluster lacks, because other data directories were rolled back; "+
+		"it keeps them, and stays in quarantine", "evidence", evidence, "advice", triage.LastCopyAdvice)
 	if err := q.identity.Update(func(id *datadir.Identity) error { id.LastCopy = true; return nil }); err != nil {
 		q.log.Warn("cannot save that the data directory must be kept", "error", err)
 	}

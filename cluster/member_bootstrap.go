@@ -43,6 +43,10 @@ import (
 //
 // Nodes that expect no number propose nothing until an operator asks them to (member_init.go). They
 // agree to a set of any size, but only while every node of their --join answers.
+//
+// If fewer nodes of --join are missing, new nodes wait for them for half a minute. A new node that
+// has met a member of a cluster waits for that member, also after it has stopped, unless an empty
+// node takes its name.
 type bootstrapper struct {
 	self     string // node id
 	zone     string
@@ -192,7 +196,7 @@ func (b *bootstrapper) pursue(ctx context.Context, set *datadir.Founders) (done 
 		case r.answer.OK:
 			agreed++
 		case r.answer.ClusterID == "" && r.answer.Prepared == nil && !r.answer.Never:
-			err = fmt.Errorf("%s does not agree to found a cluster: %s", r.id, r.answer.Reason)
+			err = fmt.Errorf("%s does not agree to create a cluster: %s", r.id, r.answer.Reason)
 		default:
 			against = &r
 		}
@@ -207,13 +211,13 @@ func (b *bootstrapper) pursue(ctx context.Context, set *datadir.Founders) (done 
 		return false, err
 	}
 	if !hasMajorityWithout(set, silent) {
-		return false, fmt.Errorf("too many founders of cluster %s have lost their data directories; empty this node's directory too: it holds no data yet", set.ClusterID)
+		return false, fmt.Errorf("too many bootstrap members of cluster %s have lost their data directories; empty this node's directory too: it holds no data yet", set.ClusterID)
 	}
 	if b.rivaled(set, silent) {
-		return false, fmt.Errorf("%s has lost its data, and may have founded another cluster than %s; empty this node's directory too: it holds no data yet",
+		return false, fmt.Errorf("%s has lost its data, and may have created another cluster than %s; empty this node's directory too: it holds no data yet",
 			datadir.NameOf(silent[0]), set.ClusterID)
 	}
-	b.log.Info("founding a cluster without the members that have lost their data", "cluster_id", set.ClusterID, "lost", silent)
+	b.log.Info("creating a cluster without the members that have lost their data", "cluster_id", set.ClusterID, "lost", silent)
 	return true, b.decide(ctx, set)
 }
 
@@ -228,7 +232,7 @@ func hasMajorityWithout(set *datadir.Founders, lost []string) bool {
 func (b *bootstrapper) decide(ctx context.Context, set *datadir.Founders) error {
 	err := b.identity.Update(func(id *datadir.Identity) error {
 		if id.ClusterID == "" && (id.Prepared == nil || id.Prepared.ClusterID != set.ClusterID) {
-			return fmt.Errorf("%w: all other founders have agreed to cluster %s, but this node has not", ErrIdentity, set.ClusterID)
+			return fmt.Errorf("%w: all other bootstrap members have agreed to cluster %s, but this node has not", ErrIdentity, set.ClusterID)
 		}
 		if id.ClusterID == "" {
 			id.ClusterID = set.ClusterID
@@ -239,7 +243,7 @@ func (b *bootstrapper) decide(ctx context.Context, set *datadir.Founders) error 
 		return err
 	}
 	id := b.identity.Get()
-	b.log.Info("founding a cluster", "cluster_id", id.ClusterID, "members", len(set.Members))
+	b.log.Info("creating a cluster", "cluster_id", id.ClusterID, "members", len(set.Members))
 	return b.finish(ctx, &id)
 }
 
@@ -253,7 +257,7 @@ func (b *bootstrapper) withdraw(ctx context.Context, set *datadir.Founders, from
 	if !a.OK {
 		return nil // that member has agreed meanwhile
 	}
-	b.log.Info("withdrawing from a cluster that cannot be founded", "cluster_id", set.ClusterID, "because_of", from)
+	b.log.Info("withdrawing from a cluster that cannot be created", "cluster_id", set.ClusterID, "because_of", from)
 	return b.identity.Update(func(id *datadir.Identity) error {
 		id.Prepared = nil
 		never(id, set.ClusterID)
@@ -401,7 +405,7 @@ func (n *Node) sayOutgrown() {
 	}
 	n.outgrownSaid = true
 	n.log.Warn("the cluster has grown: from now on, start this node with --join and without --bootstrap-expect; " +
-		"otherwise, if it loses its data, it may found a second cluster")
+		"otherwise, if it loses its data, it may create a second cluster")
 }
 
 // unknownHosts returns the hosts in --join that cannot be resolved.
@@ -447,7 +451,7 @@ func (n *Node) waitingFor() string {
 	case id.Prepared != nil:
 		for _, m := range id.Prepared.Members {
 			if m.ID != n.ID() && !slices.ContainsFunc(members, func(other gossip.Member) bool { return other.ID == m.ID }) {
-				return fmt.Sprintf("%s, a founder of the new cluster; if its data is lost, start it again under that name", datadir.NameOf(m.ID))
+				return fmt.Sprintf("%s, a bootstrap member of the new cluster; if its data is lost, start it again under that name", datadir.NameOf(m.ID))
 			}
 		}
 		return fmt.Sprintf("all %d nodes of the new cluster to agree", len(id.Prepared.Members))

@@ -20,9 +20,12 @@ const initTimeout = 3 * time.Second
 // It needs at least the given number of nodes; 0 means two or more. While the result is not Done,
 // its message says what is missing, and the caller may ask again. A founding that has begun goes on
 // without the caller.
+//
+// A node that has met nobody needs the number 1: it may be the only address in everybody's --join,
+// and have lost its disk.
 func (n *Node) Init(ctx context.Context, nodes int) (AdminResult, error) {
 	if n.cfg.NonVoter && n.knownCluster() == "" {
-		return AdminResult{}, fmt.Errorf("%w: a read replica (--non-voter) founds no cluster; ask another node", ErrNotApplied)
+		return AdminResult{}, fmt.Errorf("%w: a read replica (--non-voter) creates no cluster; ask another node", ErrNotApplied)
 	}
 	var missing error
 	if n.knownCluster() == "" && n.identity.Get().Prepared == nil {
@@ -40,7 +43,7 @@ func (n *Node) Init(ctx context.Context, nodes int) (AdminResult, error) {
 	return AdminResult{Message: missing.Error()}, nil
 }
 
-var errOtherFounding = errors.New("another founding has begun at the same time")
+var errOtherFounding = errors.New("another bootstrap has begun at the same time")
 
 // knownCluster returns the id of this node's cluster, or of that of a node that is alive, or "".
 func (n *Node) knownCluster() string {
@@ -85,9 +88,9 @@ func (n *Node) whyNotFresh() string {
 	case id.ClusterID != "":
 		return "belongs to cluster " + id.ClusterID
 	case id.Prepared != nil:
-		return "takes part in founding cluster " + id.Prepared.ClusterID
+		return "is bootstrapping cluster " + id.Prepared.ClusterID
 	case n.cfg.BootstrapExpect > 0:
-		return fmt.Sprintf("founds a cluster by itself when %d nodes run (--bootstrap-expect)", n.cfg.BootstrapExpect)
+		return fmt.Sprintf("creates a cluster by itself when %d nodes run (--bootstrap-expect)", n.cfg.BootstrapExpect)
 	case len(met) > 0:
 		return fmt.Sprintf("has met %s of cluster %s; start that node, or, if the cluster is gone for good, start %s with an empty directory",
 			datadir.NameOf(met[0].ID), met[0].ClusterID, id.Name)
@@ -113,12 +116,12 @@ func (n *Node) awaitFounding(ctx context.Context, set *datadir.Founders) AdminRe
 		for _, m := range set.Members {
 			names = append(names, datadir.NameOf(m.ID))
 		}
-		return AdminResult{Done: true, Message: fmt.Sprintf("founded cluster %s of %s", id.ClusterID, strings.Join(names, ", "))}
+		return AdminResult{Done: true, Message: fmt.Sprintf("created cluster %s of %s", id.ClusterID, strings.Join(names, ", "))}
 	case id.Prepared != set:
 		wait.For(ctx, rand.N(initTimeout/2)) // otherwise the callers would ask again together, for ever
 		return AdminResult{Message: errOtherFounding.Error()}
 	}
-	return AdminResult{Message: "the founding has begun, and waits for " + n.waitingFor()}
+	return AdminResult{Message: "the bootstrap has begun, and waits for " + n.waitingFor()}
 }
 
 // proposeAll creates a set of all new nodes that this one has met, and agrees to it. From then on,

@@ -88,7 +88,7 @@ func (l *levels) remember(change func(u *downgrade.Upgrade)) {
 		return nil
 	})
 	if err != nil {
-		l.log.Debug("cannot save since when this node is upgraded: the way back may stay open longer", "error", err)
+		l.log.Debug("cannot save since when this node is upgraded: the downgrade window may stay open longer", "error", err)
 	}
 }
 
@@ -169,10 +169,10 @@ func (l *levels) raise(ctx context.Context, s *raftInstance, need *downgrade.Nee
 	}
 	switch {
 	case err == nil && cause != "":
-		l.log.Info("raised the feature level: the way back is closed, and versions that lack the level can no longer run in this cluster",
+		l.log.Info("raised the feature level: the downgrade window is closed, and versions that lack the level can no longer run in this cluster",
 			"level", l.group.Level(), "because", cause)
 	case err == nil && before.until == 0:
-		l.log.Info("the upgrade can be rolled back: the feature level rises when a command needs it, with \"raftcask cluster finalize\", or at this time",
+		l.log.Info("a downgrade is still possible: the feature level rises when a command needs it, with \"raftcask cluster finalize\", or at this time",
 			"level", now.present, "until", l.downgradeUntil().Format(time.RFC3339))
 	case err != nil && ctx.Err() == nil && before.reason != now.reason:
 		l.log.Info("the feature level waits: it can rise once every member answers and supports it", "level", now.present, "reason", err)
@@ -255,7 +255,7 @@ func (l *levels) finalize(ctx context.Context, s *raftInstance) (AdminResult, er
 			return AdminResult{}, fmt.Errorf("%w: the feature level stays at %d: %w", ErrNotApplied, level, err)
 		}
 	}
-	return AdminResult{Done: true, Message: fmt.Sprintf("the feature level is %d, and there is no way back to an earlier version", l.group.Level())}, nil
+	return AdminResult{Done: true, Message: fmt.Sprintf("the feature level is %d, and a downgrade to an earlier version is not possible", l.group.Level())}, nil
 }
 
 // commit writes the level. Clients may have stored a stray meanwhile, and in another term the
@@ -345,7 +345,7 @@ func (l *levels) ask(need downgrade.Need) (refusal string) {
 		l.need.Store(&need)
 		l.wake.Notify()
 	} else if l.latest().until != 0 {
-		return `the upgrade can still be rolled back; "raftcask cluster finalize" ends that`
+		return `a downgrade is still possible; "raftcask cluster finalize" ends that`
 	}
 	return ""
 }

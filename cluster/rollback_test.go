@@ -71,7 +71,7 @@ func TestMachineThatWasSetBackToAnEarlierReleaseLosesNoWrite(t *testing.T) {
 		l.held.Store("n1")
 		away = c.mustStart(away.id, away.peerAddr, 3)
 		restored = c.mustStart(restored.id, restored.peerAddr, 3)
-		if err := away.Meet(t.Context(), restored.ID()); err == nil || !strings.Contains(err.Error(), "set back") {
+		if err := away.Meet(t.Context(), restored.ID()); err == nil || !strings.Contains(err.Error(), "rolled back") {
 			t.Errorf("a connection to it would be used: %v", err)
 		}
 		if st := away.ClusterStatus(t.Context()).Nodes[0]; !strings.Contains(st.Problem, "a version as new") {

@@ -35,7 +35,7 @@ services:
     command: ["serve", "--id", "n3"]
     ports: ["127.0.0.1:7381:7379", "127.0.0.1:8381:8379"]
     volumes: ["n3:/data"]
-  init: # founds the cluster, and ends; if a cluster exists, it changes nothing
+  init: # creates the cluster, and ends; if a cluster exists, it changes nothing
     image: raftcask:latest
     env_file: secret.env
     command: ["cluster", "init", "--addr", "n1,n2,n3", "--wait", "10m"]

@@ -48,7 +48,7 @@ spec:
       app.kubernetes.io/instance: "raftcask"
       app.kubernetes.io/component: node
 ---
-# Founds the cluster. If a cluster exists, it changes nothing.
+# Creates the cluster. If a cluster exists, it changes nothing.
 apiVersion: batch/v1
 kind: Job
 metadata:

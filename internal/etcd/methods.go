@@ -111,7 +111,7 @@ var methods = []*method{
 var families = []*method{
 	refused(clusterService+"MemberRemove", "cluster/member/remove", `use "raftcask cluster remove"`),
 	refused(clusterService, "cluster/", `start a node with "raftcask serve --join", and it becomes a member by itself`),
-	refused(maintenanceService+"Downgrade", "maintenance/downgrade", `the earlier version runs as long as "raftcask cluster status" says that the way back is open`),
+	refused(maintenanceService+"Downgrade", "maintenance/downgrade", `the earlier version runs as long as "raftcask cluster status" says that the downgrade window is open`),
 }
 
 var unknown = refused("unknown", "", "this port has the services of etcd 3.7")

@@ -168,7 +168,7 @@ func (s *Server) initCluster(ctx context.Context) {
 	wait.For(ctx, listen)
 	for wait.For(ctx, initPause/2+rand.N(initPause)) {
 		result, err := node.Init(ctx, 0)
-		if strings.HasPrefix(result.Message, "founded") { // it may be a mistake, if volumes are not mounted
+		if strings.HasPrefix(result.Message, "created") { // it may be a mistake, if volumes are not mounted
 			s.log.Warn("all nodes of Join had empty data directories, so they have " + result.Message)
 		}
 		if err != nil || result.Done { // it refuses only a read replica
@@ -185,7 +185,7 @@ func (s *Server) warnOfSecondCluster(ctx context.Context) {
 	for wait.Tick(ctx, time.Second) {
 		if len(s.node.Load().Places()) > len(s.cfg.Join) {
 			s.log.Warn("the cluster has more members than Join lists: set JoinOnly from now on; " +
-				"otherwise, if the nodes of Join lose their data, they may found a second cluster")
+				"otherwise, if the nodes of Join lose their data, they may create a second cluster")
 			return
 		}
 	}

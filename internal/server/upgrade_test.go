@@ -78,7 +78,7 @@ func TestFirstCommandThatNeedsTheLevelWorks(t *testing.T) {
 		"a script at a follower": {1, counts, ":1", "MSETEX needs it"},
 		"a long script":          {1, strings.Replace(counts, "local", "for i = 1, 30000 do redis.call('get', 'k') end local", 1), ":1", "MSETEX needs it"},
 		"a rule":                 {1, "ACL SETUSER app +msetex", "+OK", "a rule for msetex needs it"},
-		"the operator":           {1, "RAFTCASK FINALIZE", "there is no way back", `finalize\" needs it`},
+		"the operator":           {1, "RAFTCASK FINALIZE", "a downgrade to an earlier version is not possible", `finalize\" needs it`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withUpgradedRack(t, 3, keyspace.LevelPreferredZone, func(r *rack, _ func(*rackMachine, int)) {
@@ -112,7 +112,7 @@ func TestRuleAboutFinalizeLocksNobodyOutAfterARollback(t *testing.T) {
 	withUpgradedRack(t, 3, keyspace.LevelFinalizeRules-1, func(r *rack, _ func(*rackMachine, int)) {
 		const line = "ACL SETUSER ops on nopass +@all -RAFTCASK|FINALIZE"
 		m := r.roles()[1]
-		if got := m.do(line); !strings.Contains(got, "the upgrade can still be rolled back") {
+		if got := m.do(line); !strings.Contains(got, "a downgrade is still possible") {
 			r.t.Errorf("while the way back is open: %s", got)
 		}
 		r.work()

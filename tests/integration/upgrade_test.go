@@ -51,7 +51,7 @@ func awaitStatus(t *testing.T, n *harness.Node, want string) {
 	})
 }
 
-const downgradeWindowIsOpen = "the way back is open until"
+const downgradeWindowIsOpen = "the downgrade window is open until"
 
 // finalize ends an upgrade.
 func finalize(t *testing.T, n *harness.Node) {

@@ -67,7 +67,7 @@ func TestPlainManifestsStartACluster(t *testing.T) {
 	k.release = manifest(t, "raftcask.yaml")
 	job := k.run("init", k.release.job.Spec.Template.Spec, nil) // Kubernetes may start it before the nodes
 	k.apply(k.release)
-	wantText(t, k.finish(job), "founded cluster")
+	wantText(t, k.finish(job), "created cluster")
 	k.awaitReady(0, 1, 2)
 	must(t, connect(k, nil).Set(t.Context(), "greeting", []byte("hello")))
 	wantText(t, k.mustExec(2, "get", "greeting"), "hello")
@@ -89,7 +89,7 @@ func TestRunningClusterGetsTLSAndFailsNoWrite(t *testing.T) {
 	k := newKubelet(t, map[string]map[string][]byte{"raftcask": newSecret(), "raftcask-tls": certificate})
 	k.apply(install(t, "raftcask", "{}"))
 	runInit := func(want string) { wantText(t, k.job("init", k.release.job.Spec.Template.Spec), want) }
-	runInit("founded cluster")
+	runInit("created cluster")
 	k.awaitReady(0, 1, 2)
 	upgrade := func(w *writers, values string) {
 		w.during(func() {
@@ -137,7 +137,7 @@ func TestLifeOfACluster(t *testing.T) {
 				t.Fatalf("%s is ready without a cluster", p.name)
 			}
 		}
-		runInit("founded cluster")
+		runInit("created cluster")
 		k.awaitReady(0, 1, 2)
 		w.during(func() {})
 	})

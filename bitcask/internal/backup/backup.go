@@ -149,7 +149,7 @@ func (b *backup) run() (err error) {
 			return err
 		}
 		if !continues {
-			return fmt.Errorf("%w: it holds a backup with entries that the store no longer has, because the store was set back to an older state; back up into another directory", disk.ErrNotEmpty)
+			return fmt.Errorf("%w: it holds a backup with entries that the store no longer has, because the store was rolled back to an older state; back up into another directory", disk.ErrNotEmpty)
 		}
 		// If the last backup was killed, its manifest may not be durable. The next step removes the
 		// files that only the manifest before it names.

@@ -167,7 +167,7 @@ func (h *history) countKeys(s *bitcask.Store) {
 func (e *forkError) WriteText(w io.Writer) error {
 	var b strings.Builder
 	say := func(format string, a ...any) { fmt.Fprintf(&b, format+"\n", a...) }
-	say("A directory was set back, and the cluster went on without some writes. Each history has committed entries that another one lacks.")
+	say("A directory was rolled back, and the cluster went on without some writes. Each history has committed entries that another one lacks.")
 	for i, h := range e.Histories {
 		say("\nhistory %d   %s", i+1, strings.Join(h.Dirs, ", "))
 		say("last write  %s", cmp.Or(h.LastWrite, "none"))

@@ -237,7 +237,7 @@ func (r *recoveryResult) WriteText(w io.Writer) error {
 	say("")
 	setBack := c.Sidelined || slices.ContainsFunc(r.Others, func(o *datadir.Recovery) bool { return o.Sidelined })
 	if setBack {
-		say("Directories were set back. Lost: every write after entry %d. Keep the other directories.", c.Last)
+		say("Directories were rolled back. Lost: every write after entry %d. Keep the other directories.", c.Last)
 	}
 	if len(r.Lost) > 0 {
 		say("Lost: every write after entry %d that only %s had, acknowledged ones among them.", c.Last, strings.Join(r.Lost, ", "))

@@ -96,5 +96,5 @@ func TestInitTakesDebiansLoopbackForNoMissingNode(t *testing.T) {
 	server := rentServer(t)
 	server.serve(serveLine(t.TempDir(), "--peer-addr=:9379", "--gossip-addr=:10379", "--resp-addr=127.0.0.1", "--join=db1"))
 	server.serve(serveLine(t.TempDir(), "--peer-addr=:0", "--gossip-addr=:0", "--join=db1"))
-	server.says("founded cluster", "cluster", "init")
+	server.says("created cluster", "cluster", "init")
 }

@@ -99,7 +99,7 @@ priorityClassName: ""
 clusterDomain: cluster.local
 
 init:
-  # A Job founds the cluster. Once the release has had a cluster, no upgrade runs it again.
+  # A Job creates the cluster. Once the release has had a cluster, no upgrade runs it again.
   enabled: true
 
 backup:

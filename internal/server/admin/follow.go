@@ -55,7 +55,7 @@ func (s *Commands) backupLog(ctx context.Context, args [][]byte) command.Reply {
 	case tooOld:
 		return command.Err("TOOOLD " + feed.Cursor(old.Oldest) + " is the oldest cursor that this node's log has")
 	case errors.Is(err, errOtherLog):
-		return command.Err(fmt.Sprintf("ERR %v %d of term %d, which the backup has: it was set back to an older state", err, after, term))
+		return command.Err(fmt.Sprintf("ERR %v %d of term %d, which the backup has: it was rolled back to an older state", err, after, term))
 	case err != nil:
 		return command.NotApplied(err.Error())
 	}

@@ -31,7 +31,7 @@ func (s statusResult) WriteText(w io.Writer) error {
 	if err := printHead(w, s.ClusterID, s.Leader, withZones(s.Summary, s.Zones)+"\n"+s.versions()+s.backupLag()); err != nil {
 		return err
 	}
-	t := table(1, "NODE", "ROLE", "TERM", "APPLIED", "BEHIND", "LAST CONTACT", "KEYS", "DISK", "RESP")
+	t := table(1, "NODE", "ROLE", "TERM", "APPLIED", "BEHIND", "CONTACT", "KEYS", "DISK", "RESP")
 	var notes []string
 	for _, n := range s.Nodes {
 		notes = note(notes, n.ID, n.Problem)
@@ -138,7 +138,7 @@ func (s statusResult) versions() string {
 		text += "\nthe next level waits: " + s.LevelWaits
 	}
 	if !s.WayBackUntil.IsZero() {
-		text += "\nthe way back is open until " + s.WayBackUntil.Format("2006-01-02 15:04 MST") +
+		text += "\nthe downgrade window is open until " + s.WayBackUntil.Format("2006-01-02 15:04 MST") +
 			`, unless a command needs the next level, or you run "raftcask cluster finalize"`
 	}
 	return text

@@ -32,7 +32,7 @@ were empty, it would found a second one.
 */}}
 {{- if and .Values.init.enabled (not (include "raftcask.state" . | fromYaml).founded) }}
 {{- $pod := include "raftcask.initPod" . -}}
-# Founds the cluster. If a cluster exists, it changes nothing.
+# Creates the cluster. If a cluster exists, it changes nothing.
 apiVersion: batch/v1
 kind: Job
 metadata:
