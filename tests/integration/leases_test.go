@@ -110,8 +110,8 @@ func TestLeaseAndLockPagesWork(t *testing.T) {
 	t.Parallel()
 	harness.Need(t, "redis-cli", "--version")
 	c := harness.StartCluster(t, 1)
-	wantInOrder(t, harness.RunPage(t, "leases.md#Leases", c.Nodes...), "OK\nOK\n10000\n", "svc/admin/a\t10.0.0.7:81\nsvc/web/a\t10.0.0.7:80\n2\n")
-	wantInOrder(t, harness.RunPage(t, "leases.md#Locks", c.Nodes...),
+	wantInOrder(t, harness.RunPage(t, "leases.md", c.Nodes...), "OK\nOK\n10000\n", "svc/admin/a\t10.0.0.7:81\nsvc/web/a\t10.0.0.7:80\n2\n")
+	wantInOrder(t, harness.RunPage(t, "locks.md", c.Nodes...),
 		"leads with token ", "\ndone\nleads with token ", "\ndone\nleads with token ", "\ndone\n")
 	wantInOrder(t, harness.RunPage(t, "transactions.md#Compare-and-set", c.Nodes...), "OK\nOK\nstale\n")
 }

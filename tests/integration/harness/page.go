@@ -35,7 +35,7 @@ func RunPage(t testing.TB, name string, nodes ...*Node) string {
 }
 
 // PageCommands returns the blocks of a page in docs that are marked "sh" or "crontab", as one
-// script. A name such as "leases.md#Locks" selects the section with the heading "## Locks".
+// script. A name such as "queues.md#Settings" selects the section with the heading "## Settings".
 func PageCommands(t testing.TB, name string) string {
 	t.Helper()
 	file, section, _ := strings.Cut(name, "#")
