@@ -2,6 +2,7 @@ package integration
 
 import (
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/raftcask/raftcask/tests/integration/harness"
@@ -14,7 +15,7 @@ func TestFirstClusterPageWorks(t *testing.T) {
 	harness.Need(t, "openssl", "version")
 	harness.Need(t, "curl", "--version")
 	wantInOrder(t, harness.RunPage(t, "first-cluster.md"),
-		"the settings are valid", "founded cluster", "can lose 1 node", "\nhello\n", "\nblue\n", "NOPERM",
+		"the settings are valid", "created cluster", "can lose 1 node", "\nhello\n", "\nblue\n", "NOPERM",
 		"imported 5000 files", "can lose no node", "can lose 1 node", "holds 5002 keys", "\nblue\n", "identical")
 }
 
@@ -32,17 +33,25 @@ func TestRangesPageWorks(t *testing.T) {
 		"10.0.0.5:5432", "10.0.0.7:80", "10.0.0.8:80", "svc/db\nsvc/web/\n2\n")
 }
 
-// TestTourOfTheReadmeWorks: the watch shows both writes, however late it begins.
+// TestTourOfTheReadmeWorks: the watch shows both writes, however late it begins, and
+// the cluster is whole at the end.
 func TestTourOfTheReadmeWorks(t *testing.T) {
 	t.Parallel()
 	harness.Need(t, "curl", "--version")
 	c := harness.StartCluster(t, 3)
 	awaitStatus(t, c.Nodes[0], "feature level 7")
+	var supervisor sync.WaitGroup
+	defer supervisor.Wait()
+	supervisor.Go(func() { // as make dev does
+		if _, err := c.Nodes[1].Wait(harness.ReadyTimeout); err != nil {
+			t.Errorf("the tour has not killed n2: %v", err)
+			return
+		}
+		c.Nodes[1].Start()
+	})
 	out := harness.RunPage(t, "../README.md", c.Nodes...)
-	wantInOrder(t, out, "OK\nhello", "hello", "mail\t(list of 2)", "set\tconfig/color\tblue", "set\tconfig/size\tlarge")
-	if _, err := c.Nodes[1].Wait(harness.ReadyTimeout); err != nil {
-		t.Errorf("the tour has not killed n2: %v", err)
-	}
+	wantInOrder(t, out, "OK\nhello", "hello", "\n2\n", "mail\t(list of 2)", "reset\n", "set\tconfig/color\tblue", "set\tconfig/size\tlarge",
+		"ready\n", "can lose 1 node")
 }
 
 func wantInOrder(t *testing.T, output string, texts ...string) {

@@ -124,7 +124,7 @@ func TestDevReportsAKilledNodeAndGoesOn(t *testing.T) {
 		}
 	}
 	code, stdout, stderr := raftcask(t, "", "cluster", "status", "--addr", loopback(ports[1]))
-	if code != cli.ExitDone || !strings.Contains(stdout, "unreachable") || !strings.Contains(stdout, "LAST CONTACT") {
+	if code != cli.ExitDone || !strings.Contains(stdout, "unreachable") || !strings.Contains(stdout, "CONTACT") {
 		t.Errorf("exit code %d, stdout:\n%s\nstderr: %s", code, stdout, stderr)
 	}
 
@@ -210,13 +210,15 @@ func TestDevSaysWhyANodeDoesNotStart(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "n2", "identity.json"), []byte(`{"node_id":"somebody"}`), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	dev := start(t, "", "dev", "--dir", dir, "--resp-port", strconv.Itoa(rig.FreeDevPort(t, 3)))
-	if code := dev.exit(t); code != cli.ExitFailed {
-		t.Errorf("exit code %d", code)
-	}
-	last := lastLine(dev.stderr.text())
-	if !strings.Contains(last, "n2 did not start") || !strings.Contains(last, `"somebody"`) || dev.stdout.text() != "" {
-		t.Errorf("stderr %q, stdout %q", last, dev.stdout.text())
+	for _, restart := range []string{"--restart=false", "--restart"} {
+		dev := start(t, "", "dev", restart, "--dir", dir, "--resp-port", strconv.Itoa(rig.FreeDevPort(t, 3)))
+		if code := dev.exit(t); code != cli.ExitFailed {
+			t.Errorf("exit code %d", code)
+		}
+		last := lastLine(dev.stderr.text())
+		if !strings.Contains(last, "n2 did not start") || !strings.Contains(last, `"somebody"`) || dev.stdout.text() != "" {
+			t.Errorf("stderr %q, stdout %q", last, dev.stdout.text())
+		}
 	}
 }
 
