@@ -14,6 +14,11 @@ import (
 // leave the cluster without a term for another election. A request with an invalid configuration
 // would crash the node that receives it. So the transport checks each request and each answer
 // before raft sees it.
+//
+// No node may get entries of a term that it has not reached. A deposed leader may still send its
+// newest snapshot, with the next leader's entries, in its own old term. Whoever adopted it could be
+// elected in the next leader's term, by voters that were added since, and two nodes would lead in
+// one term.
 
 // maxTermLead is how far another node's term may be ahead. Even with an election every second, it
 // would take more than a century to get there.

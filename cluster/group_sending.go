@@ -104,6 +104,9 @@ const (
 // watches and backups.
 //
 // It does no I/O, because raft also reads the first entry for its metrics.
+//
+// A node that returns within the log gets the log, however dead, because it keeps its own history
+// that way.
 func (g *Group) snapshotBeatsLog() bool {
 	stats := g.store.Stats()
 	snapshotBytes := stats.LiveBytes + int64(stats.Keys)*bytesPerKey

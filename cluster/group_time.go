@@ -106,6 +106,10 @@ func (s *raftInstance) correctLocked(ctx context.Context, c clockSurvey) {
 
 // ClockCorrection returns how far the time of day is ahead of the cluster's clock. It returns 0 if
 // the value is damaged; then the node stops soon (heal_damage.go).
+//
+// A key keeps the time that it has left, also if EXPIREAT set it. So a new correction changes what
+// EXPIRETIME says of it. The engine knows no correction: a program that opens a node's store or
+// backup checks expiry by its own clock, and "cask dump" prints expiry times as they are stored.
 func (g *Group) ClockCorrection() time.Duration {
 	ms, _ := command.Correction(g.ReadTx())
 	return time.Duration(ms) * time.Millisecond

@@ -22,6 +22,9 @@ import (
 // An old copy may know none of today's voters, or only their old addresses, and a candidate may call
 // before gossip has told of them. Nobody would be asked then. So the node votes only for a candidate
 // that has answered it, and named the other voters. That wait is limited too.
+//
+// Each round of questions takes an eighth of a second at most. A voter that does not call for 5 s
+// still counts if its watermark shows that the candidate lacks a committed entry.
 
 // callAwaited is how long a voter with a later log has to call this node. A server asks for the
 // ClusterStatus once a second, which calls all nodes, and notices those that do not answer. Gossip

@@ -24,6 +24,10 @@ import (
 // Why this is safe. The survey has found that the log contains all others. The voter stays in
 // quarantine, so it acknowledges nothing. Wherever the copy stops, the voter's directory looks like
 // another snapshot of its volume, and a readmission is safe for any snapshots.
+//
+// Letting the other node lead instead would need a configuration that no majority has agreed to.
+// The copy uses optional fields of the survey's request. It cannot wait for a feature level,
+// because a cluster without a leader cannot raise one.
 
 // pieceTimeout limits the request for one piece.
 const pieceTimeout = 30 * time.Second

@@ -29,6 +29,9 @@ import (
 // Release 0.11 would go on with the old indexes, beside the nodes that skip. So no skip is due if a
 // member runs such a release. This cannot depend on a feature level: a cluster without a leader
 // cannot raise one, and the snapshots may be from before an upgrade.
+//
+// The new index must follow the clock, so nobody can choose it before the election. A node that
+// lacks the skip entry when the others have finished needs a snapshot.
 
 // skipNote is the key of skips.due in raft.db.
 const skipNote = "Skip"

@@ -18,6 +18,11 @@ import (
 
 // Without a leader, a node with a fault collects the facts for package triage itself. No single
 // directory says who the members are, because each one may be old.
+//
+// Only the operator can say that an address in --join is no member (mark-restored --members). The
+// snapshot of a cluster that has shrunk to one node looks the same if the cluster has later grown
+// again at the same addresses. A node that skipped those addresses would then lead beside the real
+// cluster.
 
 // logReport is the answer to opLog.
 type logReport struct {

@@ -47,6 +47,9 @@ type pace struct {
 // Slack returns how much longer than usual to wait for a commit, because the disks of the leader or
 // of a majority are slow, or because the nodes are far apart. It is 0 if a commit takes less than a
 // quarter of Timing.Heartbeat, and on a node that is cut off. It grows while a sync is running.
+//
+// It outlasts an election. The answers in which nodes tell their syncs must never wait for a disk.
+// Clients' caches get no slack.
 func (g *Group) Slack() time.Duration { return time.Duration(g.pace.slack.Load()) }
 
 // readersSlack is Slack for those who wait for changes. At a leader whose disk hangs, the slack

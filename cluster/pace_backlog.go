@@ -10,6 +10,10 @@ type forwarding struct{ usual, backlog atomic.Int64 }
 
 // Backlog returns how long a large write waits in the leader's queue now. It is 0 unless
 // clients write more than the disks and links carry. A follower learns it once a second.
+//
+// Without it, a follower would take that wait for a slow link. Each try lasts longer by twice the
+// backlog. That is an estimate, so a follower allows up to 500 ms more before it blames the link.
+// Its window then holds more than its link, so it paces its large messages.
 func (g *Group) Backlog() time.Duration {
 	return max(g.ownBacklog(), time.Duration(g.pace.forwarding.backlog.Load()))
 }

@@ -8,6 +8,9 @@ import (
 
 // Commits count as slow for slowMemory after their syncs have usually taken slowSync. The times of
 // syncs change often, and entries may have to wait when a pipeline ends.
+//
+// While they do, requests to the followers overlap as between distant nodes. Otherwise each would
+// end only with the leader's sync, and a renewal in the next entry could need a third one.
 const (
 	slowSync   = 100 * time.Millisecond
 	slowMemory = 30 * time.Second

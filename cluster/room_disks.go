@@ -15,6 +15,13 @@ import (
 // would wait for its outcome. So the leader refuses writes while its own disk is full, or while no
 // majority has room. Each node's engine keeps room for elections, and for entries that arrive
 // before the leader knows that the disk is full (bitcask/space_logreserve.go).
+//
+// The leader asks the voters every second, and after every 2 MiB that it has proposed. If its own
+// disk is full and a majority has room, another node takes over.
+//
+// Reads still wait for room in two cases: one transaction is larger than the log's reserve (34 MiB
+// with a node's defaults) and the followers turn out to be too full for it, or a copy-on-write file
+// system refuses writes to allocated space.
 
 const (
 	// diskCheck is how often a leader asks the other voters whether their disks are full. While any

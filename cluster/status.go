@@ -91,7 +91,7 @@ type ClusterStatus struct {
 	Verdict
 	Zones
 	// Level is the cluster's feature level. LevelWaits says which nodes or keys keep it from
-	// rising. If none does, an upgrade can be rolled back until WayBackUntil at the latest.
+	// rising. If none does, a downgrade is possible until WayBackUntil at the latest.
 	Level        int       `json:"level"`
 	LevelWaits   string    `json:"level_waits,omitempty"`
 	WayBackUntil time.Time `json:"way_back_until,omitzero"`

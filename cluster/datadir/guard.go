@@ -24,6 +24,8 @@ const storeLock = "LOCK"
 //
 // Guard knows the directory by the line that Lock has written. It reads that line before each
 // operation that takes a path and may change something. A node has a few of those per second.
+//
+// A volume that is mounted between the check and the change goes unnoticed.
 type Guard struct {
 	vfs.FS
 	dirsHolder

@@ -25,6 +25,9 @@ import (
 // from bitcask.Salvage. nodeID is the node's id; if it is empty, one is generated. After an error,
 // dir is empty or missing again. If the process is killed, no node starts from the unfinished
 // directory, and the next Restore begins anew there.
+//
+// Other nodes join, and receive that snapshot. Giving the backup to several nodes would be faster,
+// but they would have to make sure that all have the same one.
 func Restore(ctx context.Context, backup, dir, nodeID string) (*Recovery, error) {
 	return Computer{}.Restore(ctx, backup, dir, nodeID)
 }

@@ -7,6 +7,10 @@ package propose
 // Each lease has a timer, a hidden key that expires. An expired timer only makes the sweep look at
 // the lease. The lease ends if it is overdue by the lease clock, and by more than a grace. That
 // grace covers what may have delayed a renewal: an election, a late tick, or a long command.
+//
+// The end of a lease is never a long command. It would wait behind every script, and freeze etcd's
+// revision meanwhile. A lease of etcd's API with very many keys is marked as ended, and its keys go
+// in steps.
 
 import (
 	"context"

@@ -7,6 +7,10 @@ package propose
 //
 // Only this leader knows these leases. Its ticks record that there are some, so the next leader
 // gives all holders time to come again (command.TickLeaseClock).
+//
+// Sparing does not help a holder whose library waits for the answer, so most renewals pass the
+// command instead (long_frozen.go). From feature level 3 on, a renewal writes its deadline into a
+// record of its own, which a command that only uses the lease does not write.
 
 import (
 	"maps"

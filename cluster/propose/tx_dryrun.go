@@ -9,6 +9,9 @@ package propose
 // A dry run takes a record that is not cached for a missing one, notes its key, and goes on. So
 // one round finds all reads that don't depend on each other. The disk then reads these at the same
 // time, and the operations that may need more run again.
+//
+// So no Lua state or result is kept during a wait. A dry run leaves no reply, event, log line,
+// statistic or receipt. Renewals wait for no other client's dry run.
 
 import (
 	"bytes"

@@ -9,6 +9,9 @@ package propose
 //     room that deletions need.
 //   - When the room for deletions is gone too, only a FLUSHALL is accepted. The rest of the reserve
 //     is for elections, and for the empty entries that reads of expired keys need.
+//
+// Empty entries get half of the room for elections. The voters report how much of the reserve they
+// have used, because a budget in the leader's memory would begin anew with each election.
 
 import (
 	"strings"

@@ -13,6 +13,9 @@ import (
 // snapshotIdle is how long a leader may send nothing in the middle of a snapshot. raft reads the
 // snapshot on its main thread, and cannot vote meanwhile. If the leader fails during the snapshot,
 // the next leader may need the receiver's vote.
+//
+// Where little of a slow disk is alive, a merged snapshot comes slowly. So the sender passes on a
+// block that has not filled after a second uncompressed, as it comes.
 const snapshotIdle = 5 * time.Second
 
 var errSnapshotIdle = errors.New("the leader has stopped sending its snapshot")

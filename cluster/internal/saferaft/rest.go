@@ -18,6 +18,9 @@ import (
 // A follower does not rest while it wants to hear of commits at once (TellCommits), because
 // somebody waits for its entries then. Nor does it rest after a large request: it is behind, or the
 // bytes cost more than the request.
+//
+// Nobody rests after a WAIT that needs more than a majority, or during a transfer of the
+// leadership. A failover is not delayed, because it takes the longest log anyway.
 
 const (
 	// MaxAppendEntries limits the entries in one request. The leader keeps them in memory, for each

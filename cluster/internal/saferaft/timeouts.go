@@ -12,6 +12,10 @@ import (
 // delayFactor times as long as the longest delay, whatever caused it.
 //
 // The price: on a busy machine, it takes longer to replace a dead leader.
+//
+// A follower that is asked for its vote returns to the usual time, because then another node has
+// lost the leader too. A leader that steps down without a successor shortens the followers' wait in
+// the same way, and sends nothing more in its term.
 type Timeouts struct {
 	mu      sync.Mutex
 	usual   time.Duration

@@ -19,6 +19,9 @@ const Finalize = "finalize"
 
 // Upgrade is what a node remembers while it supports a higher level than its cluster has. It is a
 // part of the node's identity, where earlier versions overlook it.
+//
+// It is not in the log, because at level 0 a new hidden key would be a stray, and FLUSHALL under an
+// earlier release would delete it.
 type Upgrade struct {
 	// Level is the highest level that the node supports.
 	Level int `json:"level"`

@@ -3,6 +3,14 @@ package executor
 // From feature level 2 on, the leader may answer a message with "running" or "held" (long.go). This
 // file has what the follower does then. Neither kind of waiting takes a slot, so that any number of
 // such clients leave the others alone.
+//
+// Deadlines are renewed, and not raised. A follower waits out a deadline before it answers UNKNOWN,
+// so a long one would make outages slow to report. A held write has done nothing, and is sent again
+// with a new deadline. All that one command holds at a follower wait behind one request.
+//
+// If a node settles the ticket of a long command, it has given the command up, which then ends. A
+// client's settling waits for the command instead, and gets its reply, because the SDK settles
+// after three seconds of silence.
 
 import (
 	"context"

@@ -9,6 +9,9 @@ package executor
 // read. Such a command gets dry runs until its class, or its first key, has gone without a miss for
 // a while. If the proposer then meets a miss after all, it takes the command back, and the whole
 // class gets dry runs again.
+//
+// Taking commands back at their first miss would need no prediction, but every cold write would
+// then wait for the proposer twice.
 
 import (
 	"hash/crc32"

@@ -26,6 +26,12 @@ import (
 // in advance. So Size is the largest possible number. The field Peers, which raft uses only in
 // snapshots of version 0, has compressedMagic and the original size. Receivers also accept an
 // uncompressed stream.
+//
+// The pace of zstd, at its fastest level, and of the network over the last blocks decide whether to
+// compress. That speeds up JSON from 12 to 55 MB/s at 100 Mbit/s, and from 88 to 118 MB/s at 1
+// Gbit/s. On loopback it slows JSON down from 2283 to 807 MB/s, because 64 MiB are too few to find
+// out that compression does not pay. Random bytes at 100 Mbit/s go from 12.1 to 11.6 MB/s
+// (BenchmarkSnapshotOnTheWire, 2 cores).
 const (
 	blockBytes      = 1 << 20
 	blockHead       = 4

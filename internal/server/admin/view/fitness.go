@@ -23,6 +23,9 @@ const (
 // fitness decides whether the other nodes may rely on this node: if another node were stopped now,
 // could this node take part in the next write? Only the leader knows how long the log is, so the
 // decision needs the leader's report.
+//
+// /readyz gives this answer, for one node only. If it answered for the whole cluster, one dead node
+// would make load balancers drop the healthy ones too.
 type fitness struct {
 	self   string // this node's id in Raft
 	latest atomic.Pointer[opinion]
