@@ -15,10 +15,16 @@ import { duration, list, plural, sentence } from './format.js';
  * @property {boolean} [stopNone] next says that no node may be stopped
  * @property {string[]} [checks] the checks of the doctor whose findings it restates
  * @property {string[]} [about] the nodes for which it does so
+ * @property {string} [words] what such a finding says, if the check has others too
  */
 
 // An election takes a second or two. A cluster that has no leader for longer has another problem.
 const electionMS = 10000;
+
+const checkReach = 'check the network to the peer port, and --peer-advertise';
+
+// This is for a verdict that has a node's problem and all of its remedy.
+const ofNodes = { checks: ['majority', 'nodes'] };
 
 /** @param {Member[]} members */
 const names = (members) => list(members.map((m) => m.id));
@@ -27,11 +33,13 @@ const names = (members) => list(members.map((m) => m.id));
 export const isFull = (m) => (m.problem || '').includes('disk is full');
 
 /**
- * Reports whether the verdict says what a finding says, so that the page need not show both.
+ * Reports whether the verdict gives a finding's cause and its remedy, so that the page need not show both.
  * @param {Verdict} verdict
  * @param {import('./cluster.js').Finding} finding
  */
-export const restates = ({ checks = [], about = [] }, { check, nodes = [] }) => checks.includes(check) && nodes.every((id) => about.includes(id));
+export function restates({ checks = [], about = [], words = '' }, { check, nodes = [], text }) {
+  return checks.includes(check) && nodes.every((id) => about.includes(id)) && text.includes(words);
+}
 
 /** @param {Member[]} members */
 const ids = (members) => members.map((m) => m.id);
@@ -44,7 +52,7 @@ export function judge(o) {
   if (o.cluster.cluster_id === '' || o.cluster.voters === 0) {
     return {
       tone: 'warn', brief: 'No cluster', says: `${o.node} is in no cluster yet.`,
-      next: 'Start the other nodes with --join. If this is a new cluster, create it once they run:', command: 'raftcask cluster init',
+      next: 'Start the other nodes, and check this one\'s --join and secret. If this is a new cluster, create it once they run:', command: 'raftcask cluster init',
       checks: ['majority'],
     };
   }
@@ -63,14 +71,14 @@ function withWrites({ cluster, findings = [] }) {
     return {
       tone: 'bad', brief: 'Memory is full', says: 'New keys are refused: the keys fill the memory.',
       next: 'Reads, overwrites and deletions go on. Delete keys, or give the nodes more memory or a higher --max-memory.',
-      checks: ['memory'], about: ids(cluster.members),
+      checks: ['memory'], about: ids(cluster.members), words: 'writes that add keys are refused',
     };
   }
   if (unwell.length > 0) {
     const first = unwell.find((m) => m.vote === 'voter') || unwell[0];
     return {
       tone: 'warn', brief: `${names(unwell)} ${unwell.length > 1 ? 'need' : 'needs'} attention`, says: `Writes go on, ${cluster.can_lose === 0 ? 'but' : 'and'} ${spare}.`,
-      checks: ['majority', 'nodes'], about: [first.id], ...remedy(first, cluster.members),
+      checks: ['majority'], about: [first.id], ...remedy(first, cluster.members),
     };
   }
   if (cluster.can_lose === 0) {
@@ -91,18 +99,24 @@ function withWrites({ cluster, findings = [] }) {
  */
 function remedy(m, members) {
   const disk = members.find((other) => other.id === m.id && other.disk && other.disk.stage !== 'healed')?.disk;
-  if (disk?.stage === 'manual' && disk.advice) return byHand(m, disk);
+  if (disk?.stage === 'manual' && disk.advice) return { ...byHand(m, disk), ...ofNodes };
   if (disk?.stage === 'waiting' || disk?.stage === 'copying') {
     const says = disk.stage === 'waiting' ? `waits to heal its data directory${disk.waits ? `, for ${disk.waits}` : ''}` : 'is healing its data directory';
-    return { next: `${m.id} ${says}. Stop no node, and delete nothing.`, stopNone: true };
+    return { next: `${m.id} ${says}. Stop no node, and delete nothing.`, stopNone: true, ...(!disk.advice && ofNodes) };
   }
   if (!answers(m)) {
-    return { next: `${m.id} does not answer. Start it again. If it is lost for good, start a new node and run:`, command: `raftcask cluster replace ${m.id} NEW` };
+    return {
+      next: `${m.id} does not answer. Start it again. If it runs, ${checkReach}. If it is lost for good, start a new node and run:`,
+      command: `raftcask cluster replace ${m.id} NEW`, ...ofNodes,
+    };
   }
   if (isFull(m)) return { next: `The disk of ${m.id} is full. Make room there, and it catches up by itself.`, checks: ['majority', 'nodes', 'disk'] };
-  if (/behind|has applied/.test(m.problem || '')) return { next: `${m.id} is ${plural(m.behind, 'entry', 'entries')} behind. Stop no node until it has caught up.`, stopNone: true };
+  if (/behind|has applied/.test(m.problem || '')) {
+    const hasOtherCause = m.problem?.includes(', ');
+    return { next: `${m.id} is ${plural(m.behind, 'entry', 'entries')} behind. Stop no node until it has caught up.`, stopNone: true, ...(!hasOtherCause && ofNodes) };
+  }
   // The doctor's finding has the cause and the remedy.
-  return { next: `${m.id} is not ready. If this lasts, run:`, command: 'raftcask doctor', checks: ['majority'] };
+  return { next: `${m.id} is not ready. If this lasts, run:`, command: 'raftcask doctor' };
 }
 
 /**
@@ -129,7 +143,7 @@ function withoutWrites(o) {
   if (voters.length - silent.length < cluster.quorum) {
     return {
       tone: 'bad', brief: 'No majority', says: `${o.node} reaches no majority, and takes no writes.`,
-      next: `${names(silent)} ${silent.length > 1 ? 'do' : 'does'} not answer. If they run, ${o.node} is cut off, and they may be serving without it. If not, start them again. Only if they are lost for good, read:`,
+      next: `${names(silent)} ${silent.length > 1 ? 'do' : 'does'} not answer. If they run, ${o.node} is cut off, and they may be serving without it: ${checkReach}. If not, start them again. Only if they are lost for good, read:`,
       command: 'raftcask recover --help', checks: ['majority', 'nodes'], about: ids(silent),
     };
   }
