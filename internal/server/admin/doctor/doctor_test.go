@@ -106,7 +106,7 @@ func TestFindings(t *testing.T) {
 			"unknown files", "unknown clients", "unknown queues", "unknown certificates", "unknown security", "unknown backup",
 		}},
 		{"settings", n2(func(n *node) { n.Vitals.Settings["voters"] = "3" }), []string{"action settings [] --voters is 3 on n2; 5 on n1, n3"}},
-		{"bootstrap-expect", all(func(n *node) { n.Vitals.Founds = true }), []string{"note settings [n1 n2 n3] could found"}},
+		{"bootstrap-expect", all(func(n *node) { n.Vitals.Founds = true }), []string{"note settings [n1 n2 n3] could create"}},
 		{"one clock", n2(func(n *node) { n.Vitals.ClockOffsetMS = -90_000 }), []string{"action clocks [n2] the clock is 90 seconds behind the cluster's"}},
 		{"all clocks", all(func(n *node) { n.Vitals.Time = now.Add(3 * time.Hour) }), []string{"action clocks [n1 n2 n3] the clock is 3 hours ahead of this machine's"}},
 		{"a slow answer", func(v *Answer) { v.Answered = now.Add(time.Minute) }, nil},
