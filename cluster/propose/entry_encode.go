@@ -1,8 +1,13 @@
 package propose
 
+// This file turns an entry into the bytes that raft stores, and gives these to raft.
+
 import (
 	"fmt"
+	"time"
 	"unsafe"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/bitcask"
 )
@@ -43,4 +48,22 @@ func encode(b *bitcask.Batch, e *entry, term uint64, now int64) ([]byte, error) 
 		return b.Detach(), nil
 	}
 	return append([]byte(nil), b.Bytes()...), nil
+}
+
+// extender is a Raft that takes entries with an extension, as raft.Raft does.
+type extender interface {
+	ApplyLog(log raft.Log, timeout time.Duration) raft.ApplyFuture
+}
+
+// apply gives an entry to raft. It blocks while raft's main thread is busy, and returns when raft
+// shuts down.
+func (p *Proposer) apply(data, notes []byte) raft.ApplyFuture {
+	if len(notes) == 0 {
+		return p.raft.Apply(data, 0)
+	}
+	r, ok := p.raft.(extender)
+	if !ok {
+		panic("propose: an entry has notes, and this Raft has no method ApplyLog")
+	}
+	return r.ApplyLog(raft.Log{Data: data, Extensions: notes}, 0)
 }

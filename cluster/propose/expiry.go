@@ -6,6 +6,9 @@ package propose
 // The sweep must never delete a key that was written again after the sweep found it. So it finds
 // candidates outside of the proposer, and proposes only to look them up. A lookup deletes a key
 // that is still expired (Tx.expire).
+//
+// Two kinds of hidden keys expire only to wake the sweep: the timer of a lease (expiry_leases.go),
+// and the field timer of a hash (expiry_fields.go).
 
 import (
 	"bytes"
@@ -28,7 +31,7 @@ const sweepStep = 1_000
 func (p *Proposer) SweepExpired(ctx context.Context, pause time.Duration) {
 	var others sync.WaitGroup
 	defer others.Wait()
-	_, err := p.store.ExpiredTimers(0, 1)
+	_, err := p.store.ExpiredTimers(0, 1) // this only asks whether the engine lists timers separately
 	timersApart := !errors.Is(err, errors.ErrUnsupported)
 	others.Go(func() { p.sweepLeases(ctx, pause) })
 	others.Go(func() { p.sweepFlushed(ctx, pause) })
@@ -37,8 +40,8 @@ func (p *Proposer) SweepExpired(ctx context.Context, pause time.Duration) {
 		for more := true; more && p.leads(); {
 			var found [][]byte
 			found, cursor = p.findExpired(cursor)
-			found = p.withoutHeld(found)
-			if timersApart { // sweepLeases has the timers
+			found = p.withoutHeld(found) // a long command has locked these
+			if timersApart {             // sweepLeases has the timers
 				found = slices.DeleteFunc(found, keyspace.IsTimer)
 			}
 			if len(found) == 0 {
@@ -73,7 +76,8 @@ func (p *Proposer) leads() bool {
 	return p.term != 0
 }
 
-// deleteExpired deletes expired keys, and reports whether the sweep may continue.
+// deleteExpired deletes expired keys, and reports whether the sweep may continue. ticks decides how
+// much grace a lease gets.
 func (p *Proposer) deleteExpired(ctx context.Context, keys [][]byte, ticks tickDelays) bool {
 	size := int64(0)
 	for _, key := range keys {
@@ -82,15 +86,15 @@ func (p *Proposer) deleteExpired(ctx context.Context, keys [][]byte, ticks tickD
 	p.prefetchSweep(ctx, len(keys), func(tx *Tx, i int) {
 		switch {
 		case keyspace.IsFieldTimer(keys[i]):
-			tx.sweepFields(keys[i], new(fieldsStep/min(i+1, fieldsStep))) // later hashes get what is left
+			tx.sweepFields(keys[i], new(fieldsStep/min(i+1, fieldsStep))) // it guesses the share of hash i
 		case keyspace.IsTimer(keys[i]):
 			tx.expireLease(keys[i], 0)
 		default:
 			tx.Lookup(keys[i])
 		}
 	})
-	deleted := len(keys)
-	room := fieldsStep
+	deleted := len(keys) // for the metric; it includes keys that were written again meanwhile
+	room := fieldsStep   // the fields that all hashes together may still lose
 	var stopAt time.Time
 	errs := p.Offer(ctx, Proposal{N: len(keys), Bytes: size, Eval: func(tx *Tx, i int) {
 		if i == 0 {

@@ -15,8 +15,8 @@ import (
 //     end it wherever it is.
 //
 // The limit refuses only requests without Proposal.Patience, such as the node's own writes. Those
-// of clients have it (request.awaited): they would keep their memory wherever they waited, and only
-// here is the order fair.
+// of clients have it (request.entersFullQueue): they would keep their memory wherever they waited,
+// and only here is the order fair.
 type requestQueue struct {
 	// limit is the size in bytes at which the queue is full. Large requests may use only half of it.
 	limit int64
@@ -51,7 +51,7 @@ func (q *requestQueue) add(r *request) error {
 	if r.large {
 		limit /= 2
 	}
-	exempt := r.renews || r.awaited || r.bytes <= q.limit/smallRequests
+	exempt := r.renews || r.entersFullQueue || r.bytes <= q.limit/smallRequests
 	waiting := q.bytes.Load()
 	overflows := waiting > 0 && waiting+r.bytes > limit
 	if overflows && !exempt {

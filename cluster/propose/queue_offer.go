@@ -105,7 +105,7 @@ func (p *Proposer) requestFor(ctx context.Context, o Proposal) *request {
 	}
 	r := newRequest(o.N, o.Bytes+int64(o.N)*effectOverhead, deadline, o.Eval)
 	r.awaitUntil = now.Add(o.Patience)
-	r.awaited = o.Patience > 0
+	r.entersFullQueue = o.Patience > 0
 	r.renews = o.Renews
 	r.large = r.hint > p.opts.EntryBytes && !r.renews
 	r.arrived = wait.Arrival(ctx, now)

@@ -4,10 +4,6 @@ package propose
 // change no key. So they travel as notes, in the extension of the Raft entry (package note).
 
 import (
-	"time"
-
-	"github.com/hashicorp/raft"
-
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/note"
 )
@@ -33,7 +29,7 @@ func (tx *Tx) loadEvents() {
 	if _, set := tx.Lookup(keyspace.Events); !set {
 		return
 	}
-	if _, leveled := tx.Lookup(keyspace.Level); !leveled {
+	if _, leveled := tx.Lookup(keyspace.Level); !leveled { // at feature level 0, that key is a client's
 		return
 	}
 	text, _, _, err := tx.Get(keyspace.Events)
@@ -41,11 +37,12 @@ func (tx *Tx) loadEvents() {
 		tx.events, err = note.ParseSetting(string(text))
 	}
 	if err != nil {
-		tx.events = ^note.Setting(0) // subscribers would not notice a missing event
+		tx.events = ^note.Setting(0) // send all events, because subscribers cannot detect a missing one
 	}
 }
 
-// notify reports an event that no command reports. The key is given as it is stored.
+// notify adds a keyspace event that the command itself does not know of, such as an expiry. The key
+// is given as it is stored.
 func (tx *Tx) notify(class note.Setting, event string, stored []byte) {
 	if !tx.events.Wants(class) {
 		return
@@ -55,14 +52,15 @@ func (tx *Tx) notify(class note.Setting, event string, stored []byte) {
 	}
 }
 
-// SetWriter says which client makes the next changes; 0 stands for any.
+// SetWriter says which client makes the next changes, or 0 if that is unknown. A client with CLIENT
+// TRACKING NOLOOP then gets no invalidation for its own writes.
 func (tx *Tx) SetWriter(writer uint64) {
 	tx.entry.writer = writer
 	tx.entry.writers = true
 }
 
 // maxWriterBytes limits the notes about writers in an entry. Without such a note, a client merely
-// hears of its own write.
+// gets a needless invalidation.
 const maxWriterBytes = 1 << 20
 
 // noteWriters adds a note for each key that only one known client has changed in the entry.
@@ -95,21 +93,3 @@ func (e *entry) noteWriters() {
 
 // bytes returns the approximate size of the entry's effects and notes.
 func (e *entry) bytes() int { return e.size + len(e.notes) }
-
-// extender is a Raft that takes entries with an extension, as raft.Raft does.
-type extender interface {
-	ApplyLog(log raft.Log, timeout time.Duration) raft.ApplyFuture
-}
-
-// apply gives an entry to raft. It blocks while raft's main thread is busy, and returns when raft
-// shuts down.
-func (p *Proposer) apply(data, notes []byte) raft.ApplyFuture {
-	if len(notes) == 0 {
-		return p.raft.Apply(data, 0)
-	}
-	r, ok := p.raft.(extender)
-	if !ok {
-		panic("propose: an entry has notes, and this Raft has no method ApplyLog")
-	}
-	return r.ApplyLog(raft.Log{Data: data, Extensions: notes}, 0)
-}

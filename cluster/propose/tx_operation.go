@@ -125,7 +125,7 @@ type opResult struct {
 }
 
 // evaluate runs eval as operation i of its request. afterRead says that the request's previous
-// operation only read. entryBytes is Options.EntryBytes.
+// operation only read; see skipped. entryBytes is Options.EntryBytes.
 func (tx *Tx) evaluate(eval func(*Tx, int), i int, afterRead bool, entryBytes int) (result opResult) {
 	tx.overlay.begin()
 	tx.beginOp()
@@ -141,7 +141,8 @@ func (tx *Tx) evaluate(eval func(*Tx, int), i int, afterRead bool, entryBytes in
 		tx.overlay.rollback(tx.entry, 0)
 		return opResult{nextEntry: true}
 	}
-	// A caller may skip the operations after a read, or after one that was taken back as slow.
+	// After a read, or after a command that was taken back as slow, eval may do nothing for the
+	// rest of its request. These empty operations must not force an entry into the log.
 	skipped := !tx.op.fromClient && (afterRead || tx.entry.closed)
 	mayBeRead := env.OnlyReads || skipped || (tx.op.fromClient && tx.disks.savesEntry())
 	result.logsTime = tx.disks.isFull() && tx.needsOnlyTime() && tx.reserveUse() == bitcask.ReserveLow
