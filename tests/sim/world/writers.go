@@ -102,7 +102,7 @@ func writeWithSDK(p *program) {
 		}
 		p.say("INCR took %v: %v", took.Round(time.Millisecond), err)
 		c, before := p.lookBack(took, allNodes), p.lookBack(took+3*time.Second, allNodes)
-		excuse := c.outage >= 2*time.Second || before.began > 1 || c.cutOff || p.plan.hiccups > 0 || p.pausedUntil.Load() >= began.UnixNano()
+		excuse := before.outage >= 2*time.Second || before.began > 1 || c.cutOff || p.plan.hiccups > 0 || p.pausedUntil.Load() >= began.UnixNano()
 		if p.objects(sdkFailsOver, took > c.outage+allowed, excuse) {
 			p.object(sdkFailsOver, "a write took %v, and plain clients waited for about %v", took.Round(time.Millisecond), c.outage)
 		}
