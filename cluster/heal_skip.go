@@ -30,6 +30,9 @@ import (
 // member runs such a release. This cannot depend on a feature level: a cluster without a leader
 // cannot raise one, and the snapshots may be from before an upgrade.
 //
+// raft's Restore would need room for a second copy on each disk, and a leader that crashed
+// meanwhile would have applied entries that its successor lacks.
+//
 // The new index must follow the clock, so nobody can choose it before the election. A node that
 // lacks the skip entry when the others have finished needs a snapshot.
 

@@ -48,7 +48,9 @@ type Hello struct {
 const (
 	// No text protocol starts with the first byte of magic, so an HTTP or Redis client on the wrong
 	// port is recognized immediately.
-	magic           = "\xf5RCK"
+	magic = "\xf5RCK"
+	// protocolVersion must match exactly, so raising it would end rolling upgrades. New messages
+	// wait for a feature level instead.
 	protocolVersion = 2
 
 	maxIDBytes     = 255 // lengths of ids take one byte

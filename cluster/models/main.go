@@ -5,7 +5,7 @@
 //	go run ./cluster/models healing DECLARED           # those whose line has all these words
 //	go run ./cluster/models -trace reads OFF=own_round # also print expected counterexamples
 //
-// The models are design notes: nothing ties them to the code. See "Models" in ../DESIGN.md.
+// The models are design notes: nothing ties them to the code. See README.md.
 package main
 
 import (
