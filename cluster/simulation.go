@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // Voters returns the ids of the voters in this node's latest configuration.
@@ -27,6 +29,11 @@ func (g *Group) Voters() []string {
 // It returns no voters while they change, because others may have committed the entry.
 func (g *Group) Durable() (index, term uint64, voters []string) {
 	index, term = g.store.Applied()
+	// After a skip, the index names a snapshot that each replica makes by itself, from a skip entry
+	// that a majority has. No majority needs that snapshot until an entry follows it.
+	if skipped := index >= keyspace.SkippedIndexes && g.store.LastIndex() == 0; skipped {
+		return index, term, nil
+	}
 	var entry raft.Log
 	for i := index; i <= g.store.LastIndex(); i++ {
 		if g.logs.GetLog(i, &entry) == nil && entry.Type == raft.LogConfiguration {
