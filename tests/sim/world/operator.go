@@ -64,7 +64,11 @@ var commands = []command{
 	{name: "pause clients", do: func(w *world) bool {
 		m, pause := w.anyMachine(), upTo(5*time.Second)
 		w.pausedUntil.Store(max(w.pausedUntil.Load(), time.Now().Add(pause+2*tickTime).UnixNano()))
-		return w.send(m, "CLIENT", "PAUSE", strconv.FormatInt(pause.Milliseconds(), 10), "WRITE")
+		paused := w.send(m, "CLIENT", "PAUSE", strconv.FormatInt(pause.Milliseconds(), 10), "WRITE")
+		if paused && pause > 2*time.Second {
+			go w.renewDuringPause(m, pause)
+		}
+		return paused
 	}},
 	{name: "disconnect clients", do: func(w *world) bool {
 		m := w.anyMachine()
