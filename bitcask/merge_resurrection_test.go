@@ -45,6 +45,27 @@ func TestDeletedKeyStaysDeletedAfterPartialMerge(t *testing.T) {
 	}
 }
 
+// A merge drops the record that has deleted all keys, while an older segment stays.
+func TestFlushedKeyStaysDeletedInAnUnmergedSnapshot(t *testing.T) {
+	s := mustOpen(t, tinyOptions(simdisk.NewMem()))
+	must(t, s.Put([]byte("old"), []byte("1")))
+	seal(t, s)
+	var flush Batch
+	flush.DeleteAll()
+	must(t, s.Write(&flush))
+	must(t, s.merges.mergeSegments(t.Context(), []*segment{seal(t, s)}))
+	must(t, s.Put([]byte("new"), []byte("2")))
+
+	c, err := s.Checkpoint()
+	must(t, err)
+	to := mustOpen(t, replicatedOptions(simdisk.NewMem()))
+	in, err := copyOf(c, to)
+	c.Release()
+	must(t, err)
+	must(t, to.Adopt(in, CheckpointInfo{Name: "copy"}))
+	wantContents(t, to, map[string]string{"new": "2"})
+}
+
 // TestOldValueGoesWhenTheNewOneIsOnDisk: in a store that does not sync each write, a newer record
 // must be synced before a merge drops the old one, and before a checkpoint is saved.
 func TestOldValueGoesWhenTheNewOneIsOnDisk(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 )
 
@@ -109,6 +110,25 @@ func TestRefusedSnapshotIsNotReadToItsEnd(t *testing.T) {
 			t.Errorf("the sender sent %d bytes before it was told", sent)
 		}
 	})
+}
+
+func TestSenderLearnsThatItsSnapshotIsDamaged(t *testing.T) {
+	t.Parallel()
+	for refusal, damaged := range map[error]bool{bitcask.ErrCorrupt: true, bitcask.ErrNoSpace: false} {
+		clustertest.InVirtualTime(t, func(t *testing.T) {
+			sender, receiver := pair(t)
+			suspects := false
+			sender.DamagedSnapshot = func() { suspects = true }
+			sent := aside(func() error { return sender.send("r", bytes.NewReader([]byte("data")), 4) })
+			rpc := <-receiver.Consumer()
+			_, err := io.ReadAll(rpc.Reader) // the engine verifies the segments when it has all
+			must(t, err)
+			rpc.Respond(&raft.InstallSnapshotResponse{}, refusal)
+			if err := <-sent; err == nil || suspects != damaged {
+				t.Errorf("after %v, the sender suspects its data: %t", err, suspects)
+			}
+		})
+	}
 }
 
 type readerFunc func(p []byte) (int, error)
