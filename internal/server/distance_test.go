@@ -27,16 +27,22 @@ func (r *rack) moveApart(roundTrip time.Duration) {
 }
 
 // A node compares its users with the leader's before it passes a command on. If it lags, that read
-// takes four round trips.
+// takes four round trips. The rarer renewals find the last comparison too old, and wait for one.
 func TestSessionIsRenewedAtADistantNodeThatLags(t *testing.T) {
 	t.Parallel()
+	renewAtADistantNodeThatLags(t, 10*time.Second)
+	renewAtADistantNodeThatLags(t, 24*time.Second)
+}
+
+func renewAtADistantNodeThatLags(t *testing.T, ttl time.Duration) {
+	t.Helper()
 	withHolding(t, func(h *holding) {
 		slow := h.slowSegments(1500 * time.Millisecond)
 		roles := h.roles()
 		h.moveApart(320 * time.Millisecond)
 		time.Sleep(5 * time.Second)
 		var session struct{ ID string }
-		_, created := h.http(roles[1], "PUT", "/v1/session/create", `{"TTL":"10s"}`, "")
+		_, created := h.http(roles[1], "PUT", "/v1/session/create", `{"TTL":"`+ttl.String()+`"}`, "")
 		h.must(json.Unmarshal([]byte(created), &session))
 		slow.Store(roles[1])
 		defer slow.Store(nil)
@@ -53,7 +59,7 @@ func TestSessionIsRenewedAtADistantNodeThatLags(t *testing.T) {
 			}
 		}()
 		for range 6 {
-			time.Sleep(5 * time.Second)
+			time.Sleep(ttl / 2)
 			if status, text := h.http(roles[1], "PUT", "/v1/session/renew/"+session.ID, "", ""); status != http.StatusOK {
 				h.t.Fatalf("the renewal got %d: %s", status, text)
 			}
