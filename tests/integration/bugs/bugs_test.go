@@ -72,3 +72,18 @@ func TestMistypedChoiceIsNoSuccess(t *testing.T) {
 		t.Error("a name that matches nothing was accepted")
 	}
 }
+
+func TestEachSearchHasASeed(t *testing.T) {
+	searches, err := choose([]string{simulatedPrefix}, "1/1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range searches {
+		if firstSeeds[c.name] == 0 {
+			t.Errorf("seeds.go has no seed for %s; begin with 2", c.name)
+		}
+	}
+	if len(firstSeeds) != len(searches) {
+		t.Errorf("seeds.go has %d seeds for %d searches", len(firstSeeds), len(searches))
+	}
+}

@@ -39,6 +39,11 @@ var diskChanges = []change{
 	{"ack-before-sync", "tests/integration TestPowerCutOfAllNodesLosesNothingAcknowledged", `it has damaged data|has ended with exit code 1|was acknowledged`, edits{
 		{"bitcask/log_sync.go", `if err := seg.File.Sync(); err != nil {`, `if err := error(nil); err != nil {`},
 	}},
+	// A snapshot that is sent unmerged lacks the index of the last clear, so it brings flushed keys
+	// back.
+	{"snapshot-forgets-clear", "bitcask TestFlushedKeyStaysDeletedInAnUnmergedSnapshot", `"old":"1"`, edits{
+		{"bitcask/checkpoint.go", `Cleared: point.cleared, Time: point.time,`, `Time: point.time,`},
+	}},
 	// The directory is not synced after the manifest was replaced or a segment was created.
 	{"no-directory-sync", "bitcask TestCrashSoak", `soak_test.go.*(missing|does not exist|no such file|acknowledged|corrupt)`, edits{
 		{"bitcask/internal/disk/manifest.go", `if err := d.Sync(); err != nil {

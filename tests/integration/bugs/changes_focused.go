@@ -27,12 +27,8 @@ var focusedChanges = []change{
 	{"hint-before-commit", simulation, `restart applies only commits|same replicas|same after a crash`, edits{
 		{"bitcask/merge_hints.go", `!s.log.committed(seg)`, `seg.active.Load()`},
 	}},
-	// A snapshot lacks the index of the last clear, so it brings flushed keys back.
-	{"snapshot-forgets-clear", simulation, `same replicas|same after a crash|commands`, edits{
-		{"bitcask/checkpoint.go", `Cleared: point.cleared, Time: point.time,`, `Time: point.time,`},
-	}},
 	// The receipt of a forwarded pipeline has OK for a command that a limit has refused.
-	{"receipt-hides-refusal", simulation, `commands|answers`, edits{
+	{"receipt-hides-refusal", simulation, `commands|answers|refusals`, edits{
 		{"cluster/propose/queue_request.go", `tx.tellObserver(r.evaluated, result.refusal)`, `tx.tellObserver(r.evaluated, tx.op.refusal)`},
 	}},
 	// The sweep drops a deletion at the revision of the compaction, which a watch must still get.

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -24,14 +25,14 @@ var alsoSimulated = map[string]string{
 	"ack-before-sync":                   `on the disks|stays up`,
 	"only-voter-syncs-late":             `on the disks`,
 	"answers-overtake-the-leaders-disk": `on the disks`,
-	"fate-of-another-entry":             `answers`,
-	"follower-reads-behind":             `answers|own writes`,
-	"overlay-survives-its-term":         `answers|watch goes on`,
-	"keys-are-not-frozen":               `answers`,
+	"fate-of-another-entry":             `answers|job arrives`,
+	"follower-reads-behind":             `answers|commands|own writes`,
+	"overlay-survives-its-term":         `answers|commands|watch goes on`,
+	"keys-are-not-frozen":               `answers|commands`,
 	// Receipts, and commands that wait for a leader.
-	"write-without-a-receipt":  `answers|watch goes on`,
-	"ledger-hides-a-receipt":   `answers|watch goes on`,
-	"held-pipeline-runs-twice": `answers`,
+	"write-without-a-receipt":  `answers|commands|watch goes on`,
+	"ledger-hides-a-receipt":   `answers|commands|watch goes on`,
+	"held-pipeline-runs-twice": `answers|commands`,
 	"refused-without-a-leader": `worker goes on`,
 	// Leases.
 	"renewal-is-an-ordinary-write": `holder`,
@@ -50,10 +51,6 @@ func simulatedChanges() (list []change) {
 	return list
 }
 
-// broadSeeds is the first of the seeds that have broad plans (report.Broad). Most bugs of
-// replication need faults of several kinds at once.
-const broadSeeds = "1000000000000001"
-
 // simulate runs the simulation with the changes that the overlay in dir has.
 func simulate(ctx context.Context, dir, bug string, flags ...string) ([]byte, error) {
 	args := slices.Concat([]string{"run", ".", "-overlay", filepath.Join(dir, "overlay.json"), "-workers", "1", "-failfast"}, flags)
@@ -62,16 +59,34 @@ func simulate(ctx context.Context, dir, bug string, flags ...string) ([]byte, er
 	return cmd.CombinedOutput()
 }
 
-// search runs one seed after the other until one fails. Without a change, these seeds pass.
+// searchRuns is how many seeds a search tries.
+const searchRuns = 60
+
+var failedSeed = regexp.MustCompile(`RAFTCASK_SEED=(\d+)`)
+
+// search runs one seed after the other until the expected checker objects. It goes on after the
+// objection of another checker, which may have nothing to do with the change.
 func (c change) search(ctx context.Context, dir string) (caught bool, verdict string) {
-	first := broadSeeds
-	if slices.ContainsFunc(focusedChanges, func(focused change) bool { return focused.name == c.name }) {
-		first = "2"
+	expected := regexp.MustCompile(`\n  (\[.*(?:` + c.expect + `).*)`)
+	first := firstSeeds[c.name]
+	end := first + searchRuns
+	var others string
+	for next := first; next < end; next++ {
+		// The output says how the runs have ended.
+		out, _ := simulate(ctx, dir, strings.TrimPrefix(c.name, simulatedPrefix), "-first", fmt.Sprint(next), "-runs", fmt.Sprint(end-next))
+		failed := failedSeed.FindSubmatch(out)
+		if failed == nil {
+			return false, fmt.Sprintf("NOT caught%s:\n%s", others, out[max(0, len(out)-300):])
+		}
+		next, _ = strconv.ParseUint(string(failed[1]), 10, 64) // it has only digits
+		if found := expected.FindSubmatch(out); found != nil {
+			moved := ""
+			if next != first {
+				moved = " (update seeds.go)"
+			}
+			return true, fmt.Sprintf("caught by seed %d%s: %.160s", next, moved, found[1])
+		}
+		others += fmt.Sprintf("; seed %d fails for another reason", next)
 	}
-	out, _ := simulate(ctx, dir, strings.TrimPrefix(c.name, simulatedPrefix), "-first", first, "-runs", "60") // the output says how it ended
-	found := regexp.MustCompile(`RAFTCASK_SEED=(\d+)(?s:.*?)\n  (\[.*(?:` + c.expect + `).*)`).FindSubmatch(out)
-	if found == nil {
-		return false, fmt.Sprintf("NOT caught:\n%s", out[:min(len(out), 3000)])
-	}
-	return true, fmt.Sprintf("caught by seed %s: %.160s", found[1], found[2])
+	return false, "NOT caught" + others
 }

@@ -1,0 +1,55 @@
+package main
+
+// broad plus a number is a seed with a broad plan (report.Broad in tests/sim).
+const broad = 1_000_000_000_000_000
+
+// firstSeeds has, for each search, a seed that has caught its change. The search begins there, so
+// it usually needs one run. A change of the product gives a seed another trace. If the search then
+// has to go on to a later seed, put that one here.
+var firstSeeds = map[string]uint64{
+	"delivery-confirmed-unsent":             4,
+	"delivery-ignores-long-jobs":            4,
+	"delivery-keeps-renewal":                4,
+	"field-expiry-not-logged":               22,
+	"gate-keeps-ghosts":                     21,
+	"half-an-mset":                          26,
+	"hint-before-commit":                    19,
+	"last-bit-stays":                        7,
+	"last-copy-stops-the-majority":          8,
+	"ledger-survives":                       2,
+	"merge-drops-expiry":                    broad + 1,
+	"merge-not-synced":                      broad + 1,
+	"names-are-not-remembered":              34,
+	"noloop-waiter-recurses":                2,
+	"overwrite-is-growth":                   5,
+	"preferred-leader-hands-over":           14,
+	"read-lease-from-rounds-end":            4,
+	"receipt-hides-refusal":                 5,
+	"removal-repeats-jobs":                  6,
+	"renewal-deadline-ignored":              broad + 1,
+	"restart-is-set-back":                   broad + 1,
+	"rq-keeps-its-traces":                   4,
+	"rq-move-is-no-pop":                     4,
+	"sim/ack-before-sync":                   3,
+	"sim/answers-overtake-the-leaders-disk": 5,
+	"sim/fate-of-another-entry":             20,
+	"sim/follower-reads-behind":             13,
+	"sim/held-pipeline-runs-twice":          7,
+	"sim/keys-are-not-frozen":               17,
+	"sim/ledger-hides-a-receipt":            19,
+	"sim/only-voter-syncs-late":             9,
+	"sim/overlay-survives-its-term":         157,
+	"sim/refused-without-a-leader":          6,
+	"sim/renewal-is-an-ordinary-write":      67,
+	"sim/slow-follower-crawls":              108,
+	"sim/window-ignores-the-link":           12,
+	"sim/write-without-a-receipt":           19,
+	"slow-leader-stays":                     50,
+	"slow-lease-clock-gains":                16,
+	"stale-order-after-snapshot":            broad + 1,
+	"sweep-drops-last-deletion":             3,
+	"sync-covers-later-writes":              broad + 1,
+	"vote-forgotten":                        broad + 1,
+	"watch-skips-first":                     broad + 1,
+	"watches-share-start":                   3,
+}
