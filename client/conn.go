@@ -41,7 +41,8 @@ type call struct {
 	got   int       // This many answers have arrived.
 	sent  time.Time // It is zero if the node has certainly read nothing of the call.
 	bytes int       // It is the size of the requests, or 0 until they are sent.
-	stuck bool      // The call was the oldest one when the connection ended for its silence.
+	late  bool      // The call had no answer when the connection ended for its silence.
+	stuck bool      // The call was late, and the oldest one.
 	left  bool      // Nobody waits for the answers any more, so the reader skips them.
 }
 

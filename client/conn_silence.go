@@ -69,8 +69,10 @@ func (c *conn) watch() {
 	limit := c.answerLimit(front)
 	silence := c.quiet(front, now)
 	if silence >= limit {
-		if !front.left { // a caller that has left reads this without the lock
-			front.stuck = true
+		for _, call := range c.flying {
+			if !call.left { // a caller that has left reads this without the lock
+				call.late, call.stuck = true, call == front
+			}
 		}
 		c.mu.Unlock()
 		c.end(fmt.Errorf("no answer within %v", limit), false)

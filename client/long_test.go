@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"sync"
 	"testing"
@@ -182,5 +183,34 @@ func TestWriteGoesOnWhenARebootedLeaderIsElectedAgain(t *testing.T) {
 		if n, err := c.Incr(t.Context(), "n"); n != 1 || time.Since(began) > election+suspicion { // by the clock of synctest
 			t.Errorf("INCR gave %d after %v: %v", n, time.Since(began), err)
 		}
+	})
+}
+
+// Both writes share a connection, which ends because of the first one's silence. A second try would
+// leave no time to ask for its outcome.
+func TestLargeWriteBehindALateOneFailsAsNotApplied(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		nodes := newBubble(t, 1)
+		nodes[0].answer(func(args []string) string {
+			switch {
+			case args[0] != "ONCE":
+				return serve
+			case len(args) == 3:
+				return late(200*time.Millisecond, "$-1\r\n")
+			}
+			return hang
+		})
+		c := newClient(t, nodes, func(o *Options) { o.Timeout = 5300 * time.Millisecond })
+		c.receipts.offered.Store(true)
+		var running sync.WaitGroup
+		for _, key := range []string{"first", "second"} {
+			running.Go(func() {
+				if err := c.Set(t.Context(), key, make([]byte, 8<<10)); !errors.Is(err, ErrNotApplied) {
+					t.Errorf("the %s write: %v", key, err)
+				}
+			})
+			time.Sleep(100 * time.Millisecond)
+		}
+		running.Wait()
 	})
 }

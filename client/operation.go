@@ -40,6 +40,8 @@ type operation struct {
 	// overdue counts the tries that had no answer within AttemptTimeout, although no other call was
 	// before them. The command may be a long one, or wait for one.
 	overdue int
+	// wasLate says that the connection of a try has ended for its silence, whichever call was first.
+	wasLate bool
 	// tried counts how often a spare renewal has gone to each node.
 	tried map[*node]int32
 	// queuedAt says when the first try came to an outflow. Later tries queue with the same time.

@@ -120,6 +120,7 @@ func (o *operation) exchange(c *conn, requests []request, outcomes []outcome, l 
 			return ended
 		}
 	}
+	o.wasLate = o.wasLate || call.late
 	if call.stuck {
 		o.overdue++
 	}

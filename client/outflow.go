@@ -81,7 +81,7 @@ func (o *operation) awaitRoom(w way) (flight, error) {
 		f.delay = max(f.delay, o.core.largeWrites.delay())
 		return f, nil
 	}
-	lateAgain := w.large() && o.overdue > 0
+	lateAgain := w.large() && o.wasLate
 	if lateAgain && o.settleAt().IsZero() {
 		return f, o.giveUp() // this try would be late too, and leave no time to ask for its outcome
 	}
