@@ -51,7 +51,7 @@ func TestTourOfTheReadmeWorks(t *testing.T) {
 	})
 	out := harness.RunPage(t, "../README.md", c.Nodes...)
 	wantInOrder(t, out, "OK\nhello", "hello", "\n2\n", "mail\t(list of 2)", "reset\n", "set\tconfig/color\tblue", "set\tconfig/size\tlarge",
-		"ready\n", "can lose 1 node")
+		"ok\n", "can lose 1 node")
 }
 
 func wantInOrder(t *testing.T, output string, texts ...string) {
