@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -349,7 +348,7 @@ func (r *restorer) removeDrafts(ctx context.Context) error {
 	return unlessProblem(r.to.scan(ctx, "*"+draftInfix+"*", func(names []string) error { // the user may not be allowed to
 		var commands []command
 		for _, name := range names {
-			if r.drafted[name[:strings.LastIndex(name, draftInfix)]] {
+			if stem, isDraft := stemOfDraft(name); isDraft && r.drafted[stem] {
 				commands = append(commands, command{"DEL", name})
 			}
 		}

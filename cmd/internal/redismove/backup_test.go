@@ -141,3 +141,13 @@ func TestInterruptedRestoreCanBeRepeated(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoreKeepsKeysWhoseNamesResembleItsTemporaryOnes(t *testing.T) {
+	from := sideAfter(t, "RPUSH large a", "SET large:raftcask-import:restored v")
+	to := sideAfter(t, "SET large:raftcask-import: v", "SET large:raftcask-import:live v")
+	mergeUpTo(t, 1000, from, to, acl.New(""))
+	want := []string{"large", "large:raftcask-import:", "large:raftcask-import:live", "large:raftcask-import:restored"}
+	if got := slices.Sorted(maps.Keys(outline(to))); !slices.Equal(got, want) {
+		t.Errorf("the cluster has %q, want %q", got, want)
+	}
+}

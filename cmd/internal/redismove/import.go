@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -296,6 +297,15 @@ func (p *pair) newDraft(k *key) *draft {
 
 // draftStem returns as much of the key's name as leaves room for the rest of a draft's name.
 func (k *key) draftStem() string { return k.stored[:min(len(k.stored), longKeyBytes)] }
+
+// draftEnd matches what newDraft appends to a stem. A user's key may contain the infix too.
+var draftEnd = regexp.MustCompile(draftInfix + `[A-Z2-7]{26}$`)
+
+// stemOfDraft reports whether newDraft has made a name, and from which stem.
+func stemOfDraft(name string) (stem string, isDraft bool) {
+	end := draftEnd.FindString(name)
+	return strings.TrimSuffix(name, end), end != ""
+}
 
 // write runs commands on the draft, and puts off its expiry.
 func (d *draft) write(ctx context.Context, commands ...command) error {
