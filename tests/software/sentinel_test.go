@@ -83,6 +83,9 @@ func TestBusyWorkersLoseNoJobWhenTheirNodeIsKilled(t *testing.T) {
 	})
 	f.each("the end", f.queues, func(q *queueRun) error { return q.await(q.enqueued) })
 	f.each("the outcomes", f.queues, (*queueRun).checkOutcomes)
+	f.each("a break while Celery declares a queue", f.queues[1:2], func(q *queueRun) error {
+		return q.command(q.queueProgram.producer+" interrupted", os.Stderr).Run()
+	})
 }
 
 // TestEarlierVersionsRunTheirJobsAcrossAFailover uses the libraries of Debian 12, with the changes

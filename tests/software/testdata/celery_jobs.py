@@ -7,8 +7,10 @@ import sys
 import threading
 import uuid
 from pathlib import Path
+from unittest import mock
 
 import celery
+import redis
 from celery import Celery, chain, chord, group, signals
 from celery.backends.base import SyncBackendMixin
 from celery.backends.redis import RedisBackend
@@ -112,6 +114,13 @@ def restore():
         channel.qos.restore_by_tag(tag)
 
 
+def interrupted():
+    """Sends a task whose connection breaks while Kombu declares the queue. A kill seldom meets that moment."""
+    with mock.patch("kombu.Queue.declare", side_effect=[redis.ConnectionError(), None, None]):
+        part.apply_async(["a"], queue="celery-unserved")
+    assert app.connection().default_channel.client.llen("celery-unserved") == 1
+
+
 def check():
     for name in sys.stdin.read().split():
         meta = app.backend.get_task_meta(name)
@@ -146,4 +155,4 @@ def produce():
 
 
 if __name__ == "__main__":
-    {"restore": restore, "check": check, "": produce}["".join(sys.argv[1:])]()
+    {"restore": restore, "interrupted": interrupted, "check": check, "": produce}["".join(sys.argv[1:])]()
