@@ -60,7 +60,7 @@ var (
 
 // The checkers of package client/lock.
 var (
-	oneSDKHolder        = newChecker("one SDK holder", "let one process at a time do something.")
+	oneSDKHolder        = newChecker("one SDK holder", "A lock lets one process at a time do something.")
 	tokensRise          = newChecker("tokens rise", "Each holder has a higher token than all earlier ones.")
 	lineKeepsOrder      = newChecker("line keeps its order", "Waiters get the lock in the order of their arrival")
 	lineMoves           = newChecker("line moves", "A release hands the lock to the first waiter")
