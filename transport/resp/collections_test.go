@@ -100,7 +100,11 @@ func picksExist(p *pair, args []string, got, ask string) bool {
 }
 
 func TestListsAnswerAsInRedis(t *testing.T) {
-	element := func(d *draw) string { return d.pick("x", "y", d.member(), d.member()) }
+	// SORT ALPHA of Redis compares elements only up to their first NUL, and leaves the order of equal
+	// ones open. So no two elements may differ only from there on, as "" and "\x00" do.
+	element := func(d *draw) string {
+		return strings.Replace(d.pick("x", "y", d.member(), d.member()), "\x00", "z\x00", 1)
+	}
 	compareFamily(t, family{
 		templates: []string{
 			"LPUSH|RPUSH key {element}", "LPUSH|RPUSH|LPUSHX|RPUSHX key {element}", "LPOP|RPOP key [count]",
