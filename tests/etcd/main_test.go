@@ -4,6 +4,7 @@ package etcd
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -19,7 +20,17 @@ import (
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
-func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
+// TestMain compiles the tools in go.mod first. With a cold cache that takes minutes, which must not
+// count against a test's timeout.
+func TestMain(m *testing.M) {
+	if flag.Parse(); !testing.Short() {
+		if out, err := exec.Command("go", "list", "-export", "tool").CombinedOutput(); err != nil {
+			fmt.Fprintf(os.Stderr, "compile the tools: %v\n%s", err, out)
+			os.Exit(1)
+		}
+	}
+	os.Exit(harness.Main(m))
+}
 
 // testTimeout ends a test that hangs.
 const testTimeout = 3 * time.Minute
