@@ -146,7 +146,7 @@ func TestNodeBelowTheLevelCannotJoin(t *testing.T) {
 		c, leader, _, _ := threeNodes(t, holding("n4").install)
 		c.awaitLevel()
 		old := c.mustStart("n4", "", 0, leader.GossipAddr())
-		old.awaitReason(t, "has agreed to feature level 7, and this node supports only level 0")
+		old.awaitReason(t, fmt.Sprintf("has agreed to feature level %d, and this node supports only level 0", keyspace.KnownLevel))
 		if id := old.identity.Get(); id.ClusterID != "" || len(leader.group.instance().servers()) != 3 {
 			t.Errorf("the node has joined: %+v", id)
 		}

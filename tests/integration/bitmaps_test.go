@@ -37,7 +37,7 @@ func consulGet(t *testing.T, n *harness.Node, path string) string {
 func TestLongBitmapIsTheSameThroughEveryDoor(t *testing.T) {
 	t.Parallel()
 	n := harness.StartCluster(t, 1).Nodes[0]
-	awaitReply(t, n, "INFO raft", "raft_feature_level:7")
+	awaitHighestLevel(t, n)
 	conn, dir := harness.DialRedis(t, n.Resp), t.TempDir()
 	conn.Do("SET", "bits", strings.Repeat("v", 100_000))
 	cursor := strings.Fields(strings.Trim(fmt.Sprint(conn.Do("CHANGES", "KEY", "bits")), "[]"))[0]
@@ -81,7 +81,7 @@ func TestLongBitmapIsTheSameThroughEveryDoor(t *testing.T) {
 func TestLongBitmapKeepsToTheLimitForValuesInEveryTransaction(t *testing.T) {
 	t.Parallel()
 	n := harness.StartCluster(t, 1, "--max-value-bytes=1MiB").Nodes[0]
-	awaitReply(t, n, "INFO raft", "raft_feature_level:7")
+	awaitHighestLevel(t, n)
 	conn := harness.DialRedis(t, n.Resp)
 	for _, db := range []string{"0", "1"} {
 		talk(t, conn, "SELECT "+db, "OK", "SETBIT b 8388607 1", "0")
@@ -112,7 +112,7 @@ func TestNoReaderSeesHalfOfAChangeToABitmap(t *testing.T) {
 	const last = 200_000
 	c := harness.StartCluster(t, 1)
 	n := c.Nodes[0]
-	awaitReply(t, n, "INFO raft", "raft_feature_level:7")
+	awaitHighestLevel(t, n)
 	conn, sdk := harness.DialRedis(t, n.Resp), harness.OpenSDK(t, c.Addrs())
 	conn.Do("SET", "hot", strings.Repeat("v", last+1))
 	talk(t, conn, "SETBIT hot 15 1", "0")

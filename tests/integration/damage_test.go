@@ -84,8 +84,8 @@ func TestAdviceForALastCopyBringsEveryKindOfDataBack(t *testing.T) {
 	etcd := harness.FreeAddr(t)
 	last, live := harness.StartCluster(t, 1, "--etcd-addr", etcd), harness.StartCluster(t, 1).Nodes[0]
 	n := last.Nodes[0]
-	awaitReply(t, n, "INFO raft", "raft_feature_level:7")
-	awaitReply(t, live, "INFO raft", "raft_feature_level:7")
+	awaitHighestLevel(t, n)
+	awaitHighestLevel(t, live)
 	talk(t, harness.DialRedis(t, live.Resp), "RPUSH list new", "1")
 	wantOfEtcd(t, etcd, "kv/put", `{"key":"aw==","value":"dg=="}`, `"revision"`)
 	talk(t, harness.DialRedis(t, n.Resp), "ACL SETUSER ada on", "OK", "SET string v", "OK", "HSET hash f v", "1", "RPUSH list job", "1",

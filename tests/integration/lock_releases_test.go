@@ -32,7 +32,11 @@ func TestLockIsSharedWithRelease010(t *testing.T) {
 			}
 			c.StartAll()
 			c.WaitReady()
-			awaitStatus(t, c.Nodes[0], "feature level 7")
+			if program == old {
+				awaitStatus(t, c.Nodes[0], "feature level 7")
+			} else {
+				awaitHighestLevel(t, c.Nodes[0])
+			}
 			db := openForLocks(t, c)
 			file := filepath.Join(t.TempDir(), "tokens")
 			asOld := func(ctx context.Context) error {

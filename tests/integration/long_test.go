@@ -47,7 +47,7 @@ func TestEndlessScriptHoldsOnlyItsKeysUntilItIsKilled(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3, "--script-time", "10m")
 	leader, follower := c.Leader(), c.Follower()
-	awaitReply(t, follower, "INFO raft", "raft_feature_level:7")
+	awaitHighestLevel(t, follower)
 	for round, through := range []*harness.Node{leader, follower} {
 		key := fmt.Sprint("hot", round)
 		script, held := harness.DialRedis(t, through.Resp), harness.DialRedis(t, follower.Resp)
@@ -75,7 +75,7 @@ func TestInfoKeepsTheKeysOfALongCommandFromUsersWhoLackThem(t *testing.T) {
 	t.Parallel()
 	n := harness.StartCluster(t, 1, "--script-time", "10m").Leader()
 	admin, script, monitor := harness.DialRedis(t, n.Resp), harness.DialRedis(t, n.Resp), harness.DialRedis(t, n.Resp)
-	awaitReply(t, n, "INFO raft", "raft_feature_level:7")
+	awaitHighestLevel(t, n)
 	talk(t, admin, "ACL SETUSER prometheus on >p +info", "OK")
 	talk(t, monitor, "AUTH prometheus p", "OK")
 	if _, err := script.Write(harness.Encode("EVAL", endless, "1", "secret")); err != nil {
@@ -94,7 +94,7 @@ func TestLongScriptRunsOnceIfItsLeaderDies(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3, "--script-time", "10m")
 	leader, follower := c.Leader(), c.Follower()
-	awaitReply(t, follower, "INFO raft", "raft_feature_level:7")
+	awaitHighestLevel(t, follower)
 	script := harness.DialRedis(t, follower.Resp)
 	if _, err := script.Write(harness.Encode("EVAL", untilGo, "1", "n")); err != nil {
 		t.Fatal(err)
@@ -113,7 +113,7 @@ func TestLongCommandGivesItsAnswerToTheSDKAndToThoseItHolds(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3, "--script-time", "10m")
 	leader, follower := c.Leader(), c.Follower()
-	awaitReply(t, follower, "INFO raft", "raft_feature_level:7")
+	awaitHighestLevel(t, follower)
 	db, err := client.New(client.Options{Addrs: c.Addrs(), AttemptTimeout: 700 * time.Millisecond, Timeout: 5 * time.Minute})
 	if err != nil {
 		t.Fatal(err)

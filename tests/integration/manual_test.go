@@ -39,7 +39,7 @@ func TestTourOfTheReadmeWorks(t *testing.T) {
 	t.Parallel()
 	harness.Need(t, "curl", "--version")
 	c := harness.StartCluster(t, 3)
-	awaitStatus(t, c.Nodes[0], "feature level 7")
+	awaitHighestLevel(t, c.Nodes[0])
 	var supervisor sync.WaitGroup
 	defer supervisor.Wait()
 	supervisor.Go(func() { // as make dev does

@@ -18,7 +18,7 @@ func awaitFunctions(t *testing.T, nodes ...*harness.Node) {
 	t.Helper()
 	for _, n := range nodes {
 		awaitReply(t, n, "HTTL none FIELDS 1 f", "[-2]")
-		awaitReply(t, n, "INFO raft", "raft_feature_level:7")
+		awaitHighestLevel(t, n)
 	}
 }
 

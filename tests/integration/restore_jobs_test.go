@@ -8,15 +8,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
 func TestUnconfirmedJobsReturnAfterARestore(t *testing.T) {
 	t.Parallel()
 	old, live := harness.StartCluster(t, 1, "--redeliver", "queue:*").Nodes[0], harness.StartCluster(t, 1).Nodes[0]
-	awaitReply(t, old, "INFO raft", fmt.Sprint("raft_feature_level:", keyspace.LevelDeliveries))
-	awaitReply(t, live, "INFO raft", fmt.Sprint("raft_feature_level:", keyspace.LevelDeliveries))
+	awaitHighestLevel(t, old)
+	awaitHighestLevel(t, live)
 
 	// A job stays unconfirmed while it does not fit into the socket of a worker that does not read.
 	padding := strings.Repeat(".", 400<<10)

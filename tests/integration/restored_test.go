@@ -27,7 +27,7 @@ func snapshotVolume(t *testing.T, n *harness.Node) (putBack func()) {
 // setMajorityBack returns a stopped cluster in which only the first node has the keys "old".
 func setMajorityBack(t *testing.T) *harness.Cluster {
 	c := harness.StartCluster(t, 3, "--segment-bytes", "4MiB")
-	awaitReply(t, c.Nodes[0], "INFO raft", "raft_feature_level:7")
+	awaitHighestLevel(t, c.Nodes[0])
 	c.MustWrite("shared", 3, c.Nodes[0])
 	c.Nodes[1].Kill()
 	c.Nodes[2].Kill()
@@ -95,7 +95,7 @@ func TestRestoredVolumeDoesNotReplaceTheBackupOfItsLostWrites(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 1, "--segment-bytes", "4MiB")
 	n, earlier, later := c.Nodes[0], filepath.Join(c.Dir, "earlier"), filepath.Join(c.Dir, "later")
-	awaitReply(t, n, "INFO raft", "raft_feature_level:7")
+	awaitHighestLevel(t, n)
 	backUp(t, earlier, n.Resp)
 	n.Stop()
 	putBack := snapshotVolume(t, n)

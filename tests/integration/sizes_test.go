@@ -53,7 +53,7 @@ func TestFlushOfOneDatabaseIsSeenEverywhereAndOutlastsItsLeader(t *testing.T) {
 	c := harness.StartCluster(t, 3)
 	leader := c.Leader()
 	other := c.Others(leader)[0]
-	awaitStatus(t, leader, "feature level 7")
+	awaitHighestLevel(t, leader)
 	conn := harness.DialRedis(t, leader.Resp)
 	setMany(t, conn, "page:", 20_000)
 	conn.Do("XGROUP", "CREATE", "events", "g", "$", "MKSTREAM")

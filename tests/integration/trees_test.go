@@ -148,7 +148,7 @@ func TestCollectionsPageWorks(t *testing.T) {
 func TestChangesOfWholeKeysStayInTheirDatabase(t *testing.T) {
 	t.Parallel()
 	n := harness.StartCluster(t, 1).Nodes[0]
-	awaitReply(t, n, "INFO raft", "raft_feature_level:7")
+	awaitHighestLevel(t, n)
 	one, zero := harness.DialRedis(t, n.Resp), harness.DialRedis(t, n.Resp)
 	one.Do("SELECT", "1")
 	one.Do("SET", "other", "1") // otherwise FLUSHDB would flush all databases

@@ -18,7 +18,7 @@ func TestFlushedKeysComeBackIntoTheRunningCluster(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 1)
 	n, dir := c.Nodes[0], filepath.Join(c.Dir, "continuous")
-	awaitStatus(t, n, "feature level 7")
+	awaitHighestLevel(t, n)
 	stop := startFollowing(t, dir, n.Resp, 1)
 	r := harness.DialRedis(t, n.Resp)
 	do := func(line string) string { return fmt.Sprint(r.Do(strings.Fields(line)...)) }
@@ -93,7 +93,7 @@ type flushedQueues struct {
 func flushQueues(t *testing.T, before ...string) *flushedQueues {
 	c := harness.StartCluster(t, 1)
 	f := &flushedQueues{t: t, node: c.Nodes[0], backup: filepath.Join(c.Dir, "backup")}
-	awaitStatus(t, f.node, "feature level 7")
+	awaitHighestLevel(t, f.node)
 	r := harness.DialRedis(t, f.node.Resp)
 	f.do = func(lines ...string) (reply string) {
 		for _, line := range lines {

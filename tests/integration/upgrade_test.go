@@ -51,6 +51,12 @@ func awaitStatus(t *testing.T, n *harness.Node, want string) {
 	})
 }
 
+// awaitHighestLevel waits until a node's data has the feature level of this version.
+func awaitHighestLevel(t *testing.T, n *harness.Node) {
+	t.Helper()
+	awaitReply(t, n, "INFO raft", fmt.Sprint("raft_feature_level:", keyspace.KnownLevel))
+}
+
 const downgradeWindowIsOpen = "the downgrade window is open until"
 
 // finalize ends an upgrade.
@@ -106,7 +112,7 @@ func TestRollingUpgradeFromRelease02(t *testing.T) {
 	if reply := last.Ask("DELPREFIX", "nothing"); reply != int64(0) {
 		t.Errorf("a new command: %v", reply)
 	}
-	awaitStatus(t, last, "feature level 7")
+	awaitHighestLevel(t, last)
 	useOldFeatures(t, c)
 	load.WaitForProgress(t, 200)
 	load.StopAndCheckAll(t, c.Nodes...)
@@ -135,7 +141,7 @@ func TestOldVersionCannotEnterARaisedCluster(t *testing.T) {
 	c := harness.StartCluster(t, 3)
 	c.MustWrite("k", 20, c.Nodes...)
 	n := c.Follower()
-	awaitStatus(t, n, "feature level 7")
+	awaitHighestLevel(t, n)
 	n.Stop()
 	before := filesOf(t, n.Data)
 	n.Program = old
@@ -159,7 +165,7 @@ func TestOldVersionCannotEnterARaisedCluster(t *testing.T) {
 	newcomer.Program = old
 	c.Nodes = append(c.Nodes, newcomer) // so that it ends with the test
 	newcomer.Start()
-	newcomer.AwaitLog("has agreed to feature level 7, and this node supports only level 0")
+	newcomer.AwaitLog(fmt.Sprintf("has agreed to feature level %d, and this node supports only level 0", keyspace.KnownLevel))
 	if id := newcomer.ClusterIDOnDisk(); id != "" {
 		t.Errorf("the old version has joined cluster %s", id)
 	}
@@ -215,7 +221,7 @@ func TestKeyWithTheReservedPrefixStaysReadable(t *testing.T) {
 		}
 	}
 	expect("[OK 0 [] <nil> [0 []]]", append([][]string{{"FLUSHALL"}}, all...)...)
-	awaitStatus(t, n, "feature level 7")
+	awaitHighestLevel(t, n)
 	if digest := fmt.Sprint(c.Leader().Ask("RAFTCASK", "DIGEST")); !strings.Contains(digest, `"keys":0`) {
 		t.Errorf("the digest counts hidden keys: %s", digest)
 	}
@@ -454,9 +460,7 @@ func upgradeAndGoBack(t *testing.T, release string, level int) {
 	for _, n := range c.Nodes {
 		changeProgram(t, c, n, "")
 	}
-	if level < keyspace.KnownLevel {
-		finalize(t, last)
-	}
+	finalize(t, last)
 	useLevelThree()
 	load.WaitForProgress(t, 200)
 	load.StopAndCheckAll(t, c.Nodes...)
