@@ -42,6 +42,8 @@ func SendQueueOf(c net.Conn) (q SendQueue, open bool) {
 // input is still unread. It is false where the system does not tell.
 func PeerHasClosed(c net.Conn) (closed bool) {
 	switch socket := c.(type) {
+	case interface{ PeerHasClosed() bool }: // a simulated network
+		return socket.PeerHasClosed()
 	case interface{ NetConn() net.Conn }:
 		return PeerHasClosed(socket.NetConn())
 	case syscall.Conn:

@@ -15,6 +15,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/native"
+	"github.com/raftcask/raftcask/internal/sys/rawtcp"
 )
 
 var here, there = netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")
@@ -94,6 +95,51 @@ func TestKilledProcessClosesAndRefuses(t *testing.T) {
 		want(t, "first write", err, nil)
 		_, err = p.near.Write([]byte("b"))
 		want(t, "second write", err, syscall.EPIPE)
+	})
+}
+
+func TestHalfClosedConnectionStillCarriesReplies(t *testing.T) {
+	withPair(t, func(t *testing.T, p *pair) {
+		_, err := p.near.Write([]byte("a"))
+		want(t, "write and half-close", errors.Join(err, p.near.(*conn).CloseWrite()), nil)
+		if rawtcp.PeerHasClosed(p.far) {
+			t.Error("the close has taken no time")
+		}
+		time.Sleep(time.Minute)
+		q, _ := rawtcp.SendQueueOf(p.far)
+		if !rawtcp.PeerHasClosed(p.far) || rawtcp.PeerHasClosed(p.near) || q.InputAge.Round(time.Second) != time.Minute || q.Unheard > 0 {
+			t.Errorf("with unread input: %+v, closed: %t", q, rawtcp.PeerHasClosed(p.far))
+		}
+		want(t, "read", read(p.far, time.Second), nil)
+		want(t, "read at the end", read(p.far, time.Second), io.EOF)
+		_, err = p.near.Write([]byte("b"))
+		want(t, "write after the half-close", err, syscall.EPIPE)
+		_, err = p.far.Write([]byte("cd"))
+		want(t, "reply", errors.Join(err, read(p.near, time.Second)), nil)
+		want(t, "close", p.near.Close(), nil)
+		if q, _ := rawtcp.SendQueueOf(p.far); !q.Reset {
+			t.Errorf("after a close with an unread reply: %+v", q)
+		}
+	})
+}
+
+func TestFullWindowAnswersNoKeepAlive(t *testing.T) {
+	withPair(t, func(t *testing.T, p *pair) {
+		_, err := p.far.Write(make([]byte, receiveBytes+1))
+		want(t, "write and half-close", errors.Join(err, p.far.(*conn).CloseWrite()), nil)
+		time.Sleep(10 * time.Second)
+		if q, _ := rawtcp.SendQueueOf(p.far); q.Bytes != 1 || q.Silent || q.Unheard < 3*time.Second || rawtcp.PeerHasClosed(p.near) {
+			t.Errorf("behind a full window: %+v, closed: %t", q, rawtcp.PeerHasClosed(p.near))
+		}
+		heal := p.Cut(here, there)
+		if q, _ := rawtcp.SendQueueOf(p.far); !q.Silent {
+			t.Errorf("with a cut: %+v", q)
+		}
+		heal()
+		want(t, "read", read(p.near, time.Second), nil)
+		if q, _ := rawtcp.SendQueueOf(p.far); q.Bytes != 0 || q.Unheard > 0 || !rawtcp.PeerHasClosed(p.near) {
+			t.Errorf("with room: %+v, closed: %t", q, rawtcp.PeerHasClosed(p.near))
+		}
 	})
 }
 
