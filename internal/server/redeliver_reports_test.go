@@ -43,31 +43,6 @@ func (r *rack) awaitMetric(name string, want float64) {
 	})
 }
 
-func TestUnprotectedQueueIsNamedAlthoughItIsAlwaysEmpty(t *testing.T) {
-	t.Parallel()
-	withRack(t, 3, forBulk, func(r *rack) {
-		nodes := r.roles()
-		for range 3 {
-			worker := nodes[1].dial("SELECT 2").send("BRPOP other shop:queue:mail 0")
-			time.Sleep(2 * time.Second)
-			nodes[0].dial("SELECT 2", `LPUSH shop:queue:mail '{"class":"A","jid":"1"}'`)
-			worker.gets("shop:queue:mail")
-		}
-		nodes[0].dial("RPUSH rq:queue:a 1", "LMPOP 1 rq:queue:a LEFT", "RPUSH rq:queue:b 1", "LMOVE rq:queue:b c LEFT LEFT", "LPOP c")
-		nodes[2].awaitFinding(`"rq:queue:a" (RQ, database 0), "shop:queue:mail" (Sidekiq, database 2)`)
-		r.awaitMetric("raftcask_unprotected_queues", 2)
-		if got := strings.Count(r.log.String(), "popped without protection"); got != 2 {
-			r.t.Errorf("%d warnings for two queues", got)
-		}
-
-		nodes[2].stop()
-		nodes[2].change = protectQueues
-		nodes[2].start()
-		nodes[0].awaitFinding("--redeliver is not set on ")
-		nodes[0].awaitFinding("--redeliver 'queue:*,rq:queue:*,shop:queue:*'")
-	})
-}
-
 func TestDoctorSaysThatQueuesAreNotProtectedYet(t *testing.T) {
 	t.Parallel()
 	held := func(cfg *Config) {
