@@ -127,6 +127,7 @@ func (p *Proposer) entryTx(b *builder) *Tx {
 		progress: &p.progress,
 		counters: p.opts.Counters,
 		compute:  p.opts.Compute,
+		logEntry: p.opts.Entry,
 	}
 }
 

@@ -64,7 +64,7 @@ func TestWatchNoticesEveryWrite(t *testing.T) {
 		{"created and flushed", "absent", inTurn(put("absent", "v"), flush), true},
 		{"created and flushed in one entry", "absent", together(put("absent", "v"), flush), true},
 		{"another leader", "there", otherLeader, false},
-		{"another leader, of whose writes nothing is known", "absent", otherLeader, true},
+		{"another leader, and no log", "absent", otherLeader, true},
 	} {
 		t.Run(c.key+"/"+c.name, func(t *testing.T) {
 			p, r := testProposer(t, nil)

@@ -8,7 +8,8 @@ import (
 
 // lastWrites remembers which entry last wrote to a key. WATCH needs it for keys that don't exist,
 // because the engine has no version of them. Keys share slots by their hash, so writes to two other
-// keys may make a quiet one look changed. But a changed key never looks quiet.
+// keys may make a quiet one look changed; the log decides then (tx_findwrite.go). But a changed key
+// never looks quiet.
 //
 // Only the proposer's goroutine writes to it, and holds Proposer.mu then. A long command reads it
 // under that lock.
@@ -21,7 +22,7 @@ type lastWrites struct {
 }
 
 // writeSlot tells the key that was written last from the other keys of its slot. Otherwise one busy
-// key would abort every transaction that watches one of the others.
+// key would send every transaction that watches one of the others to the log.
 type writeSlot struct {
 	// hash is that of the key that was written last, and index is the entry that wrote it.
 	hash, index uint64
@@ -30,7 +31,7 @@ type writeSlot struct {
 }
 
 // historySize is the number of slots, 24 bytes each. At 50,000 writes a second, and with 2 ms
-// between WATCH and EXEC, one in 200,000 transactions on an absent key fails without need.
+// between WATCH and EXEC, one in 200,000 transactions on an absent key reads the log in vain.
 const historySize = 1 << 15
 
 func newLastWrites(index uint64) lastWrites {
