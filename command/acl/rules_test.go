@@ -2,8 +2,6 @@ package acl
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -129,18 +127,10 @@ func TestStoredUserBeyondALimitKeepsWorking(t *testing.T) {
 
 // A release switches a user off if a rule names a command that it does not know.
 func TestRulesAboutNewCommandsWaitForTheirLevel(t *testing.T) {
-	var offers strings.Builder
-	files, _ := filepath.Glob("../../tests/releases/testdata/*/offers.txt")
-	for _, file := range files {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		offers.Write(text)
-	}
+	laterNames := strings.Fields("changes consul delprefix etcd lease once range") // of releases 0.3 and 0.4
 	for _, spec := range command.All() {
 		_, ofRedis := lacking()[spec.Name]
-		released := strings.Contains(offers.String(), "\nresp\t"+strings.ToUpper(spec.Name)+"\n")
+		released := slices.Contains(firstNames(), spec.Name) || slices.Contains(laterNames, spec.Name)
 		if !ofRedis && !released && NeedsLevel("-"+spec.Name) == nil {
 			t.Errorf("no release knows %s, so NeedsLevel must hold a rule about it back", spec.Name)
 		}

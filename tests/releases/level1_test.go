@@ -40,12 +40,8 @@ const (
 
 var hexDigest = regexp.MustCompile(`[0-9a-f]{16,}`)
 
-// storeLevelOne leaves s.LevelOne nil if the release has no collections.
 func (s *stored) storeLevelOne(t *testing.T, n *node) {
 	c, ctx := n.client(t), t.Context()
-	if !slices.Contains(c.CommandList(ctx, nil).Val(), "xadd") {
-		return
-	}
 	one := &levelOne{Replies: map[string]string{}, Ends: time.Now().Add(leaseTime).UnixMilli()}
 	eventually(t, func() error { // the level rises soon after the start
 		id, err := c.Do(ctx, "LEASE", "GRANT", leaseTime.Milliseconds()).Result()

@@ -36,12 +36,8 @@ const (
 
 func encoded(text string) string { return base64.StdEncoding.EncodeToString([]byte(text)) }
 
-// storeLevelTwo leaves s.LevelTwo nil if the release lacks etcd's API.
 func (s *stored) storeLevelTwo(t *testing.T, n *node) {
 	c := n.client(t)
-	if !slices.Contains(c.CommandList(t.Context(), nil).Val(), "etcd") {
-		return
-	}
 	two := &levelTwo{Replies: map[string]string{}, History: map[string]string{}}
 	do := func(format string, args ...any) { must(t, ask(t, c, fmt.Sprintf(format, args...)).Err()) }
 	do("SELECT %d", collectionsDB)

@@ -43,12 +43,8 @@ redis.register_function{function_name='field', callback=function(keys, args) ret
 redis.register_function('greet', function() return 'hello' end)`
 )
 
-// storeLevelThree leaves s.LevelThree nil if the release has no functions.
 func (s *stored) storeLevelThree(t *testing.T, n *node) {
 	c, ctx := n.client(t), t.Context()
-	if !slices.Contains(c.CommandList(ctx, nil).Val(), "fcall") {
-		return
-	}
 	three := &levelThree{Replies: map[string]string{}}
 	eventually(t, func() error { return c.FunctionLoad(ctx, library).Err() }) // the level may still rise
 	three.storeRenewals(t, n)

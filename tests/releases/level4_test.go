@@ -38,11 +38,7 @@ const (
 	quietKey = "/changed"
 )
 
-// storeLevelFour leaves s.LevelFour nil if the release has no zones.
 func (s *stored) storeLevelFour(t *testing.T, p program, n *node, home string) {
-	if !p.accepts(t, "flag\tserve --zone") {
-		return
-	}
 	first := mvcc.KeyValue{Key: []byte(quietKey), Value: []byte("version 1"), Create: 2, Mod: 2, Version: 1}
 	quiet := mvcc.Quiets{{From: first.Mod, Through: first.Mod, First: []mvcc.KeyValue{first}}}
 	name := mvcc.NameWatch(mvcc.Span{Key: first.Key}, false, false)

@@ -36,11 +36,7 @@ const (
 	keptRevision, leftOutUntil = importBase + 3, importBase + 5
 )
 
-// storeLevelFive leaves s.LevelFive nil if the release has no limit on memory.
 func (s *stored) storeLevelFive(t *testing.T, p program, n *node, home string) {
-	if !p.accepts(t, "flag\tserve --max-memory") {
-		return
-	}
 	c, five := n.client(t), &levelFive{Replies: map[string]string{}}
 	do := func(format string, args ...any) { must(t, ask(t, c, fmt.Sprintf(format, args...)).Err()) }
 	do("SELECT %d", collectionsDB)

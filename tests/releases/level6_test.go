@@ -36,11 +36,7 @@ const (
 	bucketKey = "key.txt"
 )
 
-// storeLevelSix leaves s.LevelSix nil if the release cannot finalize an upgrade.
 func (s *stored) storeLevelSix(t *testing.T, p program, n *node) {
-	if !p.accepts(t, "command\tcluster finalize") {
-		return
-	}
 	c, six := n.client(t), &levelSix{Replies: map[string]string{}}
 	do := func(format string, args ...any) { must(t, ask(t, c, fmt.Sprintf(format, args...)).Err()) }
 	do("ACL SETUSER upgrader on >example-password %s", finalizeRule)

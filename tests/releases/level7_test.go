@@ -16,11 +16,7 @@ type levelSeven struct {
 
 const deliveringDir, protectedQueue = "delivering", "queue:mail"
 
-// storeLevelSeven leaves s.LevelSeven nil if the release has no redelivery.
 func (s *stored) storeLevelSeven(t *testing.T, p program, home string) {
-	if !p.accepts(t, "flag\tserve --redeliver") {
-		return
-	}
 	nodes := newNodes(t, filepath.Join(home, deliveringDir), 1)
 	p.serve(t, nodes, "--redeliver", "queue:*")
 	n, ctx := nodes[0], t.Context()

@@ -15,11 +15,7 @@ type owners struct {
 
 const ownedURL = "s3://backups/owned"
 
-// storeOwners leaves s.Owners nil if the release's buckets have no owners.
 func (s *stored) storeOwners(t *testing.T, p program, home string) {
-	if !p.accepts(t, "flag\tbackup --owner") {
-		return
-	}
 	command := p.withBucket(t, home)
 	backUp := func(n *node, role string, flags ...string) {
 		must(t, n.client(t).Set(t.Context(), "role", role, 0).Err())

@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -128,15 +127,11 @@ func (p program) serve(t *testing.T, nodes []*node, flags ...string) {
 			flags = append(flags, "--join", n.gossip)
 		}
 	}
-	hasEtcd := p.accepts(t, "flag\tserve --etcd-addr")
 	for _, n := range nodes {
 		cmd := p.command(t.Context(), slices.Concat([]string{
 			"serve", "--id", filepath.Base(n.dir), "--data", n.dir,
-			"--resp-addr", n.resp, "--http-addr", n.http, "--peer-addr", n.peer, "--gossip-addr", n.gossip,
+			"--resp-addr", n.resp, "--http-addr", n.http, "--peer-addr", n.peer, "--gossip-addr", n.gossip, "--etcd-addr", n.etcd,
 		}, flags, n.flags)...)
-		if hasEtcd {
-			cmd.Args = append(cmd.Args, "--etcd-addr", n.etcd)
-		}
 		process, err := rig.StartLogged(cmd, filepath.Join(t.TempDir(), "node.log"))
 		must(t, err)
 		n.process = process
@@ -191,20 +186,12 @@ func must(t *testing.T, err error) {
 // releases returns the names of the recorded releases.
 func releases(t *testing.T) (names []string) {
 	t.Helper()
-	lists, err := filepath.Glob("testdata/*/offers.txt")
-	if err != nil || len(lists) == 0 {
+	archives, err := filepath.Glob("testdata/*/data.tar.gz")
+	if err != nil || len(archives) == 0 {
 		t.Fatal("no release is recorded", err)
 	}
-	for _, list := range lists {
-		names = append(names, filepath.Base(filepath.Dir(list)))
+	for _, archive := range archives {
+		names = append(names, filepath.Base(filepath.Dir(archive)))
 	}
 	return names
-}
-
-// readLines leaves out comments and empty lines.
-func readLines(t *testing.T, name string) []string {
-	t.Helper()
-	text, err := os.ReadFile(name)
-	must(t, err)
-	return slices.DeleteFunc(strings.Split(string(text), "\n"), func(line string) bool { return line == "" || line[0] == '#' })
 }

@@ -24,12 +24,11 @@ import (
 )
 
 var (
-	newRelease  = flag.String("release", "", "record a release under this name")
-	newSource   = flag.String("source", checkout, "checkout of the release to record")
-	newPackages = flag.String("packages", "./...", "Go packages that the release offers, separated by spaces")
+	newRelease = flag.String("release", "", "record a release under this name")
+	newSource  = flag.String("source", checkout, "checkout of the release to record")
 )
 
-// TestRecord is no test: it writes the files of a new release.
+// TestRecord is no test: it writes the archive of a new release.
 func TestRecord(t *testing.T) {
 	if *newRelease == "" {
 		t.Skip("runs only with -release")
@@ -43,15 +42,6 @@ func TestRecord(t *testing.T) {
 	_, err = rig.S3Program() // now, because fields would expire during its build
 	must(t, err)
 
-	found := goNames(loadPackages(t, *newSource, strings.Fields(*newPackages)...), nil)
-	p.surveyHelp(t, found)
-	for _, line := range found.without(nil) {
-		if name, ok := strings.CutPrefix(line, "flag\tserve --"); ok && p.accepts(t, "setting\t"+name) {
-			found.add("setting", name)
-		}
-	}
-	p.surveyAnswers(t, found, nil)
-
 	home, s := t.TempDir(), new(stored)
 	p.writeCluster(t, home, s)
 	s.storeOwners(t, p, home)
@@ -63,7 +53,6 @@ func TestRecord(t *testing.T) {
 
 	must(t, os.Mkdir(dir, 0o755))
 	must(t, os.WriteFile(filepath.Join(dir, "data.tar.gz"), archive, 0o644))
-	must(t, os.WriteFile(filepath.Join(dir, "offers.txt"), []byte(strings.Join(found.without(nil), "\n")+"\n"), 0o644))
 }
 
 type write struct {
@@ -109,9 +98,7 @@ func (c contents) apply(writes []write) {
 }
 
 func (p program) writeCluster(t *testing.T, home string, s *stored) {
-	if secret, _, err := p.try(t, "secret"); err == nil {
-		must(t, os.WriteFile(filepath.Join(home, "secret"), []byte(secret), 0o600))
-	}
+	must(t, os.WriteFile(filepath.Join(home, "secret"), []byte(p.run(t, "secret")), 0o600))
 	nodes := newNodes(t, home, 3)
 	p.serve(t, nodes, append(secretFlags(home), "--bootstrap-expect", "3", "--segment-bytes", "1MiB", "--snapshot-bytes", "2MiB")...)
 	c, ctx, rng := nodes[0].client(t), t.Context(), rand.New(rand.NewPCG(1, 1))
@@ -138,19 +125,12 @@ func (p program) writeCluster(t *testing.T, home string, s *stored) {
 		send(randomWrites(rng, 20))
 		return wantMergeAndSnapshot(nodes)
 	})
-	stopBackup, stopBucket := func() {}, func() {}
-	if s.LevelSix != nil {
-		stopBucket = p.followToBucket(t, nodes[1], home)
-	}
-	if s.LevelOne != nil {
-		stopBackup = p.followBackup(t, nodes[1], filepath.Join(home, "continuous"))
-		send([]write{{Key: []byte(lastKey), Value: []byte("v")}})
-		s.LevelOne.noteRecoveryPoint(t, nodes[0])
-		if s.LevelTwo != nil {
-			s.LevelOne.Until = beginFlush(t, nodes[0])
-		}
-		s.LevelOne.writeArchive(t, p, nodes[0], home)
-	}
+	stopBucket := p.followToBucket(t, nodes[1], home)
+	stopBackup := p.followBackup(t, nodes[1], filepath.Join(home, "continuous"))
+	send([]write{{Key: []byte(lastKey), Value: []byte("v")}})
+	s.LevelOne.noteRecoveryPoint(t, nodes[0])
+	s.LevelOne.Until = beginFlush(t, nodes[0])
+	s.LevelOne.writeArchive(t, p, nodes[0], home)
 	wantKeys(t, nodes[0], s.Cluster)
 	p.run(t, "cask", "backup", nodes[0].dir, filepath.Join(home, "backup"))
 	s.Backup = maps.Clone(s.Cluster)
@@ -161,17 +141,13 @@ func (p program) writeCluster(t *testing.T, home string, s *stored) {
 	send(randomWrites(rng, 30)) // n1 lacks these
 	stopBackup()
 	stopBucket()
-	if s.LevelTwo != nil {
-		beginFlush(t, nodes[1])
-		defer p.wantUnfinishedFlush(t, nodes[1].dir)
-	}
+	beginFlush(t, nodes[1])
 	for _, n := range nodes {
 		n.stop(t, syscall.SIGKILL)
 		s.Addresses = append(s.Addresses, n.peer, n.gossip)
 	}
-	if s.LevelThree != nil {
-		s.LevelThree.noteWatermarks(t, nodes)
-	}
+	s.LevelThree.noteWatermarks(t, nodes)
+	p.wantUnfinishedFlush(t, nodes[1].dir)
 }
 
 func (w write) command() []any {
@@ -184,25 +160,16 @@ func (w write) command() []any {
 	return []any{"SET", w.Key, w.Value}
 }
 
-// storeExtras stores what a cluster keeps beside the keys, as far as the release has it.
+// storeExtras stores what a cluster keeps beside the keys.
 func (s *stored) storeExtras(t *testing.T, c *redis.Client) {
 	ctx := t.Context()
-	has := func(err error) bool {
-		if err != nil && !strings.HasPrefix(err.Error(), "ERR ") {
-			t.Fatal(err)
-		}
-		return err == nil
-	}
-	if reply, err := c.Do(ctx, "GETREV", "counter").Slice(); has(err) {
-		s.Revision = reply[1].(int64)
-	}
-	if sha, err := c.ScriptLoad(ctx, "return 'kept'").Result(); has(err) {
-		s.Script = sha
-	}
-	if has(c.Do(ctx, "ACL", "SETUSER", "reader", "on", ">example-password", "~counter", "+get").Err()) {
-		s.Password = "example-password"
-	}
-	t.Logf("revision %d, script %q, password %q", s.Revision, s.Script, s.Password)
+	reply, err := c.Do(ctx, "GETREV", "counter").Slice()
+	must(t, err)
+	s.Revision = reply[1].(int64)
+	s.Script, err = c.ScriptLoad(ctx, "return 'kept'").Result()
+	must(t, err)
+	s.Password = "example-password"
+	must(t, c.Do(ctx, "ACL", "SETUSER", "reader", "on", ">"+s.Password, "~counter", "+get").Err())
 }
 
 var mergedAndSaved = regexp.MustCompile(`(?s)"kind": 2.*"checkpoints": \[\s*\{`)
