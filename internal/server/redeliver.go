@@ -11,7 +11,6 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
 	"github.com/raftcask/raftcask/internal/sys/logging"
-	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
 
 // RedeliverOf returns the patterns of --redeliver. The field is not exported, because a released
@@ -22,7 +21,6 @@ func RedeliverOf(c *Config) *redeliver.Patterns { return &c.redeliver }
 type redelivery struct {
 	tracker  *redeliver.Tracker // nil without --redeliver
 	sweeper  *redeliver.Sweeper
-	detector *redeliver.Detector
 	cancel   context.CancelFunc // nil until they run
 	failures failureWatch       // owned by observe
 	running  sync.WaitGroup
@@ -33,7 +31,6 @@ func (s *Server) openRedelivery(peek func(command.Call) command.Reply, try redel
 	if !s.cfg.redeliver.Empty() {
 		s.redelivery.tracker = redeliver.New(redeliver.Config{Patterns: s.cfg.redeliver, Try: try, Peek: peek, Log: log})
 	}
-	s.redelivery.detector = redeliver.NewDetector(s.cfg.redeliver, s.log)
 	reached := false
 	s.redelivery.sweeper = &redeliver.Sweeper{
 		Try: try, Log: log, Store: func() redeliver.Store { return s.node.Load().Group().ReadTx() },
@@ -57,12 +54,6 @@ func (r *redelivery) start() {
 	if r.tracker != nil {
 		r.running.Go(func() { r.tracker.Run(ctx) })
 	}
-}
-
-// measure returns the queues for the vitals.
-func (r *redelivery) measure() []vitals.Queue {
-	r.detector.Refresh()
-	return vitals.MergeQueues(r.detector.Queues(), r.sweeper.Queues())
 }
 
 // observe is an observer of the view.

@@ -137,7 +137,7 @@ func (n *node) config(t *testing.T, kind string) string {
 var metricTopics = []struct{ title, pattern string }{
 	{"etcd's API", `^raftcask_etcd_`},
 	{"Health", `_(info|ready|insecure|writes_possible|failure_tolerance|feature_level|certificate_.*|last_backup_.*|log_lines_.*|backup_lag_.*|critical_zones|clock_.*)$`},
-	{"Job queues", `_jobs_|_unprotected_queues`},
+	{"Job queues", `_jobs_`},
 	{"Clients", `client|command|batch_|login|pubsub|tracking|watch|waits_cut_off|held_writes`},
 	{"Replication", `leader|election|term|(applied|commit)_index|raft_|snapshot|peer|pending`},
 	{"Writes and reads", `operations|entr|propos|overloaded|reads|forward|confirmation|sync`},

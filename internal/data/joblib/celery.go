@@ -5,11 +5,8 @@ import (
 	"strings"
 )
 
-const (
-	celeryDefaultQueue = "celery"
-	// PrioritySeparator stands between a queue's name and a priority. Celery has a list for each.
-	PrioritySeparator = "\x06\x16"
-)
+// PrioritySeparator stands between a queue's name and a priority. Celery has a list for each.
+const PrioritySeparator = "\x06\x16"
 
 // parseCelery recognizes a task. Celery's other messages, such as events, are no jobs.
 func parseCelery(element []byte) (Job, bool) {

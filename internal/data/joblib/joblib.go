@@ -44,31 +44,6 @@ func Parse(key, member []byte) (job Job, ok bool) {
 	return parseResque(key, member)
 }
 
-// MayBeJob is a cheap test. If it is false, LibraryOf returns "".
-func MayBeJob(list, element []byte) bool { return isObject(element) || isRQQueue(list) }
-
-// LibraryOf returns the library whose job was popped from a list, or "".
-func LibraryOf(list, element []byte) string {
-	if isRQQueue(list) {
-		return RQ
-	}
-	job, _ := Parse(list, element)
-	return job.Library
-}
-
-// Family returns what a pattern must match to cover a queue and its siblings: a whole name, or a
-// prefix of names.
-func Family(library string, key []byte) (name []byte, isPrefix bool) {
-	if library == Celery {
-		name, _ = CutPriority(key)
-		return name, bytes.HasSuffix(name, []byte(celeryDefaultQueue))
-	}
-	if prefix := prefixThrough(key, queueInfix); prefix != nil {
-		return prefix, true
-	}
-	return key, false
-}
-
 // queueInfix stands between the namespace and the name in the queues of Sidekiq, Resque and RQ.
 const queueInfix = ":queue:"
 

@@ -41,7 +41,6 @@ func FuzzScheduledJobStaysInItsNamespace(f *testing.F) {
 		f.Add([]byte("shop:retry"), []byte(element))
 	}
 	f.Fuzz(func(t *testing.T, key, element []byte) {
-		Family(LibraryOf(key, element), key)
 		if job, ok := ParseScheduled(key, element); ok && !bytes.HasPrefix(job.Queue, QueuePrefix(key)) {
 			t.Errorf("%q leads to %q", key, job.Queue)
 		}

@@ -13,11 +13,11 @@ import (
 
 // The reports about queues travel between all nodes once a second, so they must stay small.
 const (
-	// maxReported applies to each of three kinds: unprotected, with unconfirmed jobs, with returned ones.
+	// maxReported applies to the queues with unconfirmed jobs, and again to those with returned ones.
 	maxReported = 100
 	// maxNameBytes is how much of a key is reported. The console's deliveries.js has it too.
 	maxNameBytes = 200
-	// reportTime is how long a queue is reported after its last unprotected pop, or its last return.
+	// reportTime is how long a queue is reported after its last return.
 	reportTime = 24 * time.Hour
 )
 

@@ -30,8 +30,7 @@ type Sources struct {
 	Long       func() executor.LongCommand
 	Ready      func(context.Context) error // the check behind /readyz
 
-	Sweeper     *redeliver.Sweeper
-	Unprotected *redeliver.Detector
+	Sweeper *redeliver.Sweeper
 }
 
 // NewRegistry returns a registry with the standard metrics of a Go process, and those of raft and

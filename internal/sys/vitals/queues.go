@@ -21,8 +21,6 @@ func (v *Vitals) Redeliver() string {
 type Queue struct {
 	DB  int    `json:"db"`
 	Key []byte `json:"key_base64"` // only the beginning of a long one
-	// Unprotected names the library whose jobs are popped although no pattern matches the list.
-	Unprotected string `json:"unprotected,omitempty"`
 	// Unconfirmed and Returned count jobs. A node counts them while it leads.
 	Unconfirmed int64 `json:"unconfirmed,omitempty"`
 	Returned    int64 `json:"returned,omitempty"`
@@ -39,7 +37,6 @@ func MergeQueues(reports ...[]Queue) (merged []Queue) {
 			continue
 		}
 		last := &merged[len(merged)-1]
-		last.Unprotected = cmp.Or(last.Unprotected, q.Unprotected)
 		last.Unconfirmed = max(last.Unconfirmed, q.Unconfirmed) // an old and a new leader count the same jobs
 		last.Returned += q.Returned
 	}

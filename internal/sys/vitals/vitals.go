@@ -33,7 +33,7 @@ type Vitals struct {
 	// Activity is the zero value if the node is of a release without a console.
 	Activity Activity `json:"activity,omitzero"`
 
-	// Queues has the job queues that are unprotected, or have unconfirmed or returned jobs.
+	// Queues has the job queues that have unconfirmed or returned jobs.
 	Queues []Queue `json:"queues,omitempty"`
 	// KeepsPolls reports that the node, as a leader, keeps the scheduled jobs that a poller takes.
 	KeepsPolls bool `json:"keeps_polls,omitempty"`

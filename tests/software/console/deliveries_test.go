@@ -11,64 +11,50 @@ import (
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
-// loseJobs pops three jobs of queue:lost, and resets the connection in the middle of the reply. It
+// loseJobs pops three jobs of a list, and resets the connection in the middle of the reply. It
 // gives the key another type, so the jobs stay unconfirmed until the caller deletes the key.
-func loseJobs(t *testing.T, n *harness.Node) {
+func loseJobs(t *testing.T, n *harness.Node, key string) {
 	t.Helper()
 	job := strings.Repeat("x", 2<<20) // more than the client's kernel acknowledges
-	run(t, n, "RPUSH", "queue:lost", job, job, job)
+	run(t, n, "RPUSH", key, job, job, job)
 	conn, err := net.Dial("tcp", n.Resp)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if _, err := io.WriteString(conn, "LPOP queue:lost 3\r\n"); err != nil {
+	if _, err := io.WriteString(conn, "LPOP "+key+" 3\r\n"); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := conn.Read(make([]byte, 1)); err != nil {
 		t.Fatal(err)
 	}
-	run(t, n, "SET", "queue:lost", "text")
+	run(t, n, "SET", key, "text")
 }
 
 func TestQueuesShowWhatBecomesOfPoppedJobs(t *testing.T) {
-	c := harness.StartCluster(t, 3, "--redeliver", "queue:lost")
+	c := harness.StartCluster(t, 3, "--redeliver", "queue:lost,secret")
 	n, own := c.Leader(), c.Follower()
 	awaitLevel(t, own)
 	b := openBrowser(t)
 	enqueueJobs(t, n)
 	fillStream(t, n, 0, "orders", "worker-2")
-	runIn(t, n, 1, "BRPOP", "queue:default", "1")
-	runIn(t, n, 2, "RPOP", "celery", "1000")
-	runIn(t, n, 4, "BLPOP", "rq:queue:exports", "1")
-	runIn(t, n, 4, "FLUSHDB")
-	for _, key := range []string{"queue:<b>", "secret"} {
-		run(t, n, "RPUSH", key, `{"jid":"1","class":"A"}`)
-		run(t, n, "LPOP", key)
-	}
-	loseJobs(t, n)
+	loseJobs(t, n, "secret")
+	loseJobs(t, n, "queue:lost")
 
-	const setting = "--redeliver 'celery*,queue:*,queue:lost,rq:queue:*,secret'"
-	b.open(own, "/")
-	b.sees("#checks", `"celery" (Celery, database 2)`, setting)
-	b.follow("/queues")
-	b.sees("#queues .notice", "5 queues of Sidekiq, Celery and RQ", setting)
-	b.sees(queue(1, "queue:default"), "unprotected", "899")
-	b.sees(queue(2, "celery"), "unprotected", "empty")
-	b.sees(queue(4, "rq:queue:exports"), "unprotected", "empty")
-	b.lacks("main b, " + queue(1, "queue:mailers") + " .unprotected")
+	b.open(own, "/queues")
+	b.sees(queue(0, "secret")+" .unconfirmed", "3")
 	b.sees(queue(0, "queue:lost")+" .unconfirmed", "3")
 	run(t, n, "DEL", "queue:lost")
 	b.sees(queue(0, "queue:lost")+" .returned", "3")
 	run(t, n, "DEL", "queue:lost")
-	loseJobs(t, n)
+	loseJobs(t, n, "queue:lost")
 	b.sees(queue(0, "queue:lost")+" .unconfirmed", "3")
 	if *screens != "" {
 		b.shoot("deliveries")
 	}
 	b.resize(360, 740, 1)
 	b.fits()
-	b.fill("#filter", "rq:")
+	b.fill("#filter", "secret")
 	b.holds("document.querySelectorAll('.queues a').length === 1")
 
 	t.Log("a reader learns nothing about other keys and databases")
@@ -77,7 +63,6 @@ func TestQueuesShowWhatBecomesOfPoppedJobs(t *testing.T) {
 	b.follow("/queues")
 	b.fill("#user", "reader")
 	b.fill("#password", "password"+kb.Enter)
-	b.sees("#queues .notice", "1 queue of Sidekiq", "An administrator")
 	b.sees(queue(0, "queue:lost")+" .returned", "3")
 	b.holds("import('./api.js').then(api => api.request('deliveries')).then(d => !/secret|celery|default/.test(JSON.stringify(d)))")
 }

@@ -40,8 +40,6 @@ type Finding struct {
 	Nodes  []string `json:"nodes,omitempty"` // those that Text is about; none: the cluster
 	Text   string   `json:"text"`
 	Remedy string   `json:"remedy,omitempty"`
-	// Setting is the end of Remedy, if that is meant to be pasted.
-	Setting string `json:"setting,omitempty"`
 }
 
 // Status says how serious a finding is.
@@ -163,10 +161,7 @@ func (r Report) WriteText(w io.Writer) error {
 		label := fmt.Sprintf("%-8s%-14s", status, f.Check)
 		wrap(&b, label, text)
 		if f.Remedy != "" {
-			wrap(&b, strings.Repeat(" ", len(label))+"-> ", strings.TrimSuffix(f.Remedy, f.Setting))
-		}
-		if f.Setting != "" { // a line break would spoil it
-			b.WriteString(strings.Repeat(" ", len(label+"-> ")) + f.Setting + "\n")
+			wrap(&b, strings.Repeat(" ", len(label))+"-> ", f.Remedy)
 		}
 	}
 	switch n := r.count(Action); n {

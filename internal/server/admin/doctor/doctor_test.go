@@ -175,16 +175,6 @@ func TestFindings(t *testing.T) {
 	}
 }
 
-func TestLongSettingCanBePasted(t *testing.T) {
-	v, long := healthy(), strings.Repeat("a", 90)
-	v.Members.Members[0].Vitals.Settings["redeliver"] = long
-	v.Members.Members[1].Vitals.Queues = []vitals.Queue{{Key: []byte("queue:a"), Unprotected: "Sidekiq"}}
-	var text strings.Builder
-	if err := Check(v).WriteText(&text); err != nil || !strings.Contains(text.String(), " --redeliver '"+long+",queue:*'\n") {
-		t.Error(err, text.String())
-	}
-}
-
 // checkText checks that the text fits a terminal, and that wrapping has lost nothing.
 func checkText(t *testing.T, report Report) {
 	t.Helper()

@@ -61,7 +61,7 @@ import { call, json, openSession, outcomeOf, request, rest, session } from './ap
  *
  * @typedef {{at: number, kind: 'election' | 'trouble' | 'relief' | 'info', text: string}} Happening
  *
- * @typedef {{check: string, status: 'ok' | 'unknown' | 'note' | 'action', nodes?: string[], text: string, remedy?: string, setting?: string}} Finding
+ * @typedef {{check: string, status: 'ok' | 'unknown' | 'note' | 'action', nodes?: string[], text: string, remedy?: string}} Finding
  *
  * @typedef {object} Overview
  * @property {string} node

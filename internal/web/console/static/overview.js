@@ -62,7 +62,7 @@ function finding(f) {
   /** @type {Record<string, import('./dom.js').Tone>} */
   const tones = { ok: 'good', action: 'warn' };
   return h('li', f.status, sign(tones[f.status] || 'idle'), h('strong', {}, f.check),
-    h('span', {}, f.nodes ? `${f.nodes.join(', ')}: ${f.text}.` : sentence(f.text), f.remedy && h('span', 'muted', ` ${f.remedy.replace(f.setting || '', '')}`), f.setting && h('code', {}, f.setting)));
+    h('span', {}, f.nodes ? `${f.nodes.join(', ')}: ${f.text}.` : sentence(f.text), f.remedy && h('span', 'muted', ` ${f.remedy}`)));
 }
 
 /** @param {import('./cluster.js').Finding[]} findings */

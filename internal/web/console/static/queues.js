@@ -5,7 +5,7 @@ import { encode, show, toTyped } from './bytes.js';
 import { now } from './cluster.js';
 import { headOf, plainScore, typeTag } from './collections.js';
 import { allDatabases, countKeys, databaseOf, inDatabase } from './databases.js';
-import { countCells, reportedBytes, warnings } from './deliveries.js';
+import { countCells, levelWarning, reportedBytes } from './deliveries.js';
 import { h, patch, svg } from './dom.js';
 import { count, duration, list, moment, plural, relative, sentence, short } from './format.js';
 import { lagOf } from './groups.js';
@@ -82,9 +82,7 @@ export function queuesPage(signal) {
     }, ({ notice }) => {
       patch(problem, notice);
       body.classList.toggle('past', Boolean(notice));
-      const counted = Boolean(sections) && (deliveries.on || deliveries.queues.some((r) => r.unconfirmed + r.returned > 0));
-      body.classList.toggle('counted', counted);
-      patch(body, sections && warnings(deliveries), sections && (sections.length > 0 ? sections.map((s) => section(s, prefix)) : nothing(prefix, after)));
+      patch(body, sections && levelWarning(deliveries), sections && (sections.length > 0 ? sections.map((s) => section(s, prefix)) : nothing(prefix, after)));
       patch(summary, params.db === undefined ? `The lists, sorted sets and streams of ${session.may.select ? 'all databases' : 'database 0'}${session.prefixes.includes('') ? '' : ' that this user may list'}.`
         : [`Only database ${databaseOf(params)}. `, h('a', { href: linkWith({ db: undefined, after: undefined }) }, 'Show all databases')]);
     }, everyMS);
@@ -169,7 +167,7 @@ function queueRow(db, q, report) {
   const trend = trends.get(idOf(db, q.key));
   const reversed = q.type === 'list' && q.oldest && q.oldest.reversed;
   return h('li', {}, h('a', { href: link('keys', { db: inDatabase(db), key: q.key, order: reversed ? 'reversed' : undefined }) },
-    h('span', 'what', typeTag(q.type), h('span', 'data clip', showQueueName(q.key.slice(0, shownBytes), q.info)), report && report.unprotected && h('span', 'tag unprotected', 'unprotected')),
+    h('span', 'what', typeTag(q.type), h('span', 'data clip', showQueueName(q.key.slice(0, shownBytes), q.info))),
     h('strong', 'length', q.length >= 0 ? count(q.length) : '–'), growth(trend), oldestJob(q, trend), countCells(report)));
 }
 
