@@ -364,6 +364,10 @@ func TestRollingUpgradeFromRelease011(t *testing.T) {
 	upgradeAndGoBack(t, "0.11", 7)
 }
 
+func TestRollingUpgradeFromRelease012(t *testing.T) {
+	upgradeAndGoBack(t, "0.12", 7)
+}
+
 // TestUpgradeIsRolledBackWithoutPreparation: nobody sets a flag. Release 0.7 opens the data of
 // all nodes, and a backup that the new version has made.
 func TestUpgradeIsRolledBackWithoutPreparation(t *testing.T) {
