@@ -18,11 +18,11 @@ func (c *Client) Answer(r Request) (reply command.Reply) {
 	defer c.endHeldBack()
 	c.interrupted = false
 	spec := r.call.Spec
-	switch {
-	case spec.Class.Data():
+	if spec.Class.Data() {
 		panic("BUG: " + spec.Name + " is a command on data")
-	case !c.stillChecked(r.checked):
-		return errNewUsers
+	}
+	if refused := c.recheckRequest(&r); refused != nil {
+		return *refused
 	}
 	calls, begin, slept := []command.Call{r.call}, time.Now(), c.slept
 	attempt := func() []command.Reply {
@@ -34,7 +34,7 @@ func (c *Client) Answer(r Request) (reply command.Reply) {
 	var replies []command.Reply
 	c.arrive(begin.Add(-c.waitedEarly), calls, Mode{})
 	if held(spec) {
-		replies = c.holdCalls(calls, &r.checked, attempt)
+		replies = c.holdCalls(calls, r.checked, attempt)
 	} else {
 		replies = attempt()
 	}
@@ -61,6 +61,9 @@ func (c *Client) auditNow(r Request) *command.Reply {
 	}
 	if !spec.Is(command.WithoutLeader) {
 		if refused := c.knowUsers(r.checked); refused != nil {
+			return refused
+		}
+		if refused := c.recheckRequest(&r); refused != nil {
 			return refused
 		}
 	}
@@ -149,8 +152,9 @@ func (c *Client) askNode(r Request) command.Reply {
 	}
 	reply := c.d.backend.Server(wait.WithAnswers(ctx, c.answers), r.call)
 	if _, reads := r.call.Spec.Inner(r.call.Args); reads {
-		if c.Look(); !c.stillChecked(r.checked) { // as for other stale reads; see runCalls
-			return errNewUsers
+		c.Look()
+		if refused := c.recheckRequest(&r); refused != nil { // as for other reads; see recheckReads
+			return *refused
 		}
 	}
 	return reply

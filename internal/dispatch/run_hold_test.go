@@ -234,7 +234,7 @@ func TestOnlyRefusalsThatPassAreHeld(t *testing.T) {
 
 func TestHeldCommandIsAuthorizedByTheUsersAfterTheElection(t *testing.T) {
 	for change, want := range map[string]string{
-		"ACL SETUSER other on": "OK", "ACL SETUSER u -set": tryAgain, "ACL DELUSER u": tryAgain,
+		"ACL SETUSER other on": "OK", "ACL SETUSER u -get": "OK", "ACL SETUSER u -set": noPerm, "ACL DELUSER u": tryAgain,
 	} {
 		t.Run(change, func(t *testing.T) {
 			withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {

@@ -24,8 +24,9 @@ func TestReadIsAuthorizedByTheUsersThatItsDataHas(t *testing.T) {
 	c := connect(t, newDispatcher(Config{}, b))
 	c.ask("GET secret", "(nil)")
 	b.rules = "default resetkeys ~public"
-	c.ask("GET secret", "(error) TRYAGAIN")
-	c.ask("GET secret", "(error) NOPERM")
+	c.ask("GET secret", noPerm)
+	b.rules = "default ~other"
+	c.ask("GET public", "(nil)")
 }
 
 func TestOnceIsInvisibleToMonitors(t *testing.T) {

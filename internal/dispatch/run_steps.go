@@ -26,7 +26,7 @@ func untilSteps(calls []command.Call) []command.Call {
 }
 
 // finishInSteps runs the last call in steps if its reply asks for that, and replaces the reply.
-func (c *Client) finishInSteps(calls []command.Call, replies []command.Reply, checked **acl.Users, mode Mode) {
+func (c *Client) finishInSteps(calls []command.Call, replies []command.Reply, checked *acl.Users, mode Mode) {
 	last := len(replies) - 1
 	whole := calls[last]
 	if !whole.MayTakeSteps() || !command.NeedsSteps(&replies[last]) {
@@ -59,18 +59,16 @@ func (c *Client) finishInSteps(calls []command.Call, replies []command.Reply, ch
 }
 
 // runStep runs one step like a command of its own.
-func (c *Client) runStep(call command.Call, checked **acl.Users, mode Mode) command.Reply {
+func (c *Client) runStep(call command.Call, checked *acl.Users, mode Mode) command.Reply {
 	calls := []command.Call{call}
 	switch {
 	case c.closing():
 		return command.NotApplied("this node is stopping")
 	case !c.waitWhilePaused(calls):
 		return errPaused
-	case !c.keepsUser(checked):
-		return errNewUsers
 	}
 	c.arrive(time.Now(), calls, mode)
 	return c.holdCalls(calls, checked, func() []command.Reply {
-		return c.submit(calls, func() []command.Reply { return c.runCalls(c.ctx, calls, *checked, mode) })
+		return c.submit(calls, func() []command.Reply { return c.runCalls(c.ctx, calls, checked, mode) })
 	})[0]
 }

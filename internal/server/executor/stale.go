@@ -57,22 +57,18 @@ func (e *Executor) ExecStale(ctx context.Context, calls []command.Call, maxAge t
 	return replies, age, known
 }
 
-// askLeader passes stale reads to Exec. This node has already checked them against its own list of
-// users. If that list was out of date, askLeader refuses the reads.
+// askLeader passes stale reads to Exec. It first brings this node's users up to date, by which the
+// dispatcher checks the reads again before it shows their replies.
 func (e *Executor) askLeader(ctx context.Context, calls []command.Call, arrival time.Time) []command.Reply {
 	budget := e.newBudget(calls, arrival)
 	if e.accounts == nil {
 		return e.exec(ctx, calls, budget)
 	}
-	users := e.accounts.Users()
 	limited, cancel := context.WithDeadline(ctx, budget.Deadline())
 	defer cancel()
 	known := e.accounts.UsersKnown(limited)
 	if !known {
 		return slices.Repeat([]command.Reply{command.NoLeader()}, len(calls))
-	}
-	if e.accounts.Users() != users {
-		return slices.Repeat([]command.Reply{command.NotApplied("the users or their permissions have just changed")}, len(calls))
 	}
 	return e.exec(ctx, calls, budget)
 }

@@ -81,17 +81,13 @@ func (l *learning) UsersKnown(context.Context) bool {
 	return true
 }
 
-// TestStaleReadTakesNoOldRightsToTheLeader: the node allows the read by its own list of users. If
-// that list was out of date, the node must refuse the read.
-func TestStaleReadTakesNoOldRightsToTheLeader(t *testing.T) {
+// The dispatcher checks the read again by the users that the node has learned.
+func TestStaleReadBringsTheUsersUpToDateBeforeItAsksTheLeader(t *testing.T) {
 	g := newFakeGroup()
 	g.data["k"] = "v"
-	users := acl.New("")
-	for later, want := range map[*acl.Users]string{users: `"v"`, acl.New("secret"): "TRYAGAIN"} {
-		e := newTestExecutor(g, nil)
-		e.node, e.accounts = &fakeFreshness{check: errors.New("empty")}, &learning{users, later}
-		if replies, _, _ := e.ExecStale(t.Context(), calls(t, "GET k"), -1); script(replies) != want {
-			t.Errorf("got %s, want %s", script(replies), want)
-		}
+	e, later := newTestExecutor(g, nil), acl.New("secret")
+	e.node, e.accounts = &fakeFreshness{check: errors.New("empty")}, &learning{acl.New(""), later}
+	if replies, _, _ := e.ExecStale(t.Context(), calls(t, "GET k"), -1); script(replies) != `"v"` || e.accounts.Users() != later {
+		t.Errorf("got %s, by the users %s", script(replies), e.accounts.Users().Text())
 	}
 }

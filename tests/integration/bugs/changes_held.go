@@ -29,7 +29,7 @@ var heldChanges = []change{
 	}},
 	// A held command runs although its user has lost the right meanwhile.
 	{"held-command-keeps-its-rights", "internal/dispatch TestHeldCommandIsAuthorizedByTheUsersAfterTheElection", `got OK`, edits{
-		{"internal/dispatch/access_login.go", ` && was.String() == now.String()`, ``},
+		{"internal/dispatch/access_recheck.go", `c.who.user.Check(spec, call.Args); refused != nil`, `c.who.user.Check(spec, call.Args); false`},
 	}},
 	// A node that stops ends workers with an error reply (Celery 7946).
 	{"stop-ends-workers", "transport/resp TestStoppingServerClosesWithoutAnErrorReply", `want the end`, edits{
