@@ -61,8 +61,12 @@ type write struct {
 	Delete     bool
 }
 
-// farFuture is the year 2200, in ms since 1970.
-const farFuture = 7_258_118_400_000
+// These are the years 2026 and 2200, in ms since 1970. The engine takes a much earlier time for a
+// mistake.
+const (
+	past      = 1_767_225_600_000
+	farFuture = 7_258_118_400_000
+)
 
 func oddWrites() []write {
 	return []write{
@@ -70,7 +74,7 @@ func oddWrites() []write {
 		{Key: []byte("\x00\xff\r\n binary"), Value: []byte("\x00\xff")},
 		{Key: bytes.Repeat([]byte("k"), 65535), Value: []byte("the longest key")},
 		{Key: []byte("larger than a segment"), Value: bytes.Repeat([]byte("large "), 200_000)},
-		{Key: []byte("expired"), Value: []byte("v"), ExpireAt: 1000},
+		{Key: []byte("expired"), Value: []byte("v"), ExpireAt: past},
 	}
 }
 
