@@ -1,0 +1,5 @@
+//go:build !linux
+
+package rawtcp
+
+func setCork(int, int) (done bool) { return false }
