@@ -148,6 +148,40 @@ func TestPasswordChangedDuringALoginLetsNobodyIn(t *testing.T) {
 	}
 }
 
+func TestCertificateGoesByCurrentUsers(t *testing.T) {
+	for change, want := range map[string]string{"ACL SETUSER bob on": `"bob"`, "ACL DELUSER bob": noAuth} {
+		b := newFake("secret")
+		if want == noAuth {
+			b.change("ACL SETUSER bob on +@all")
+		}
+		b.meanwhile = func(string) {
+			b.change("ACL SETUSER bob +@all")
+			b.change(change)
+		}
+		c := connectFrom(t, newDispatcher(Config{}, b), Origin{Addr: somewhere, Certified: true})
+		if refused := c.LoginCertified("bob"); refused != nil {
+			t.Fatal(refused)
+		}
+		c.ask("ACL WHOAMI", want)
+	}
+}
+
+func TestLoginInAnOutageEndsOnlyIfItsPasswordHasChanged(t *testing.T) {
+	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+		f.change("ACL SETUSER alice on >pw ~* +@all")
+		f.change("ACL SETUSER bob on >pw ~* +@all")
+		f.knowsUsers = true
+		f.loseLeader()
+		alice, bob := connect(t, d), connect(t, d)
+		alice.ask("AUTH alice pw", "OK")
+		bob.ask("AUTH bob pw", "OK")
+		f.change("ACL SETUSER bob resetpass >new")
+		f.elect()
+		alice.ask("SET k v", "OK")
+		bob.ask("SET k v", learned)
+	})
+}
+
 func TestWithoutAPasswordOnlyThisMachineGetsIn(t *testing.T) {
 	d := newDispatcher(Config{LocalOnly: true}, newFake(""))
 	connectFrom(t, d, Origin{Addr: somewhere, Local: true}).ask("SET k v", "OK")

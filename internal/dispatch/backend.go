@@ -29,6 +29,9 @@ type Backend interface {
 	// LeaderTerm returns the term of a leader that has had a majority since the call began. It
 	// waits a few seconds for one at most, and then returns 0.
 	LeaderTerm(ctx context.Context) uint64
+	// CompareUsers is UsersKnown that relies on no earlier answer of a leader. After true, Users has
+	// every change that was acknowledged before the call. It costs as much as a read.
+	CompareUsers(ctx context.Context) bool
 	// Removed reports whether the node was removed from its cluster, and so will never have a leader.
 	Removed() bool
 }
@@ -60,7 +63,8 @@ type Accounts interface {
 	// user has changed. Users must be fast, because each connection calls it after every read.
 	Users() *acl.Users
 	// UsersKnown reports whether Users is up to date. A node that was down, or whose disk is full,
-	// may have missed changes. UsersKnown waits a short time for them.
+	// may have missed changes. UsersKnown waits a short time for them. Every command calls it, so it
+	// may rely on what a leader has said a few seconds ago.
 	UsersKnown(ctx context.Context) bool
 	// Login checks a user's password. It returns the user, or nil if the login fails. It is slow
 	// after failures, and gives up when ctx ends. The result shows the user as it was when the
@@ -82,6 +86,8 @@ func (a adapted) Peek(call command.Call) command.Reply {
 	replies, _, _ := a.ExecStale(context.Background(), []command.Call{call}, -1)
 	return replies[0]
 }
+
+func (a adapted) CompareUsers(ctx context.Context) bool { return a.UsersKnown(ctx) }
 
 func (adapted) Feed() (*feed.Feed, bool)             { return nil, false }
 func (adapted) NeedLevel(context.Context, int) error { return nil }

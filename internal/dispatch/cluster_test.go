@@ -100,6 +100,8 @@ func (f *fakeCluster) Peek(call command.Call) command.Reply {
 func (f *fakeCluster) Feed() (*feed.Feed, bool)            { return f.feed, true }
 func (f *fakeCluster) UsersKnown(ctx context.Context) bool { return f.knowsUsers || f.awaitLeader(ctx) }
 
+func (f *fakeCluster) CompareUsers(ctx context.Context) bool { return f.awaitLeader(ctx) }
+
 func (f *fakeCluster) NeedLevel(ctx context.Context, _ int) error {
 	for f.empty && !f.awaitLeader(ctx) {
 		if ctx.Err() != nil {

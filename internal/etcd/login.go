@@ -76,20 +76,22 @@ func (c *call) logIn() error {
 		return nil
 	}
 	auth := s.client.Etcd()
+	var refused *command.Reply
 	switch user, password, ok := parseToken(s.token); {
 	case s.token == "" && !auth.Ignores(c.conn.name):
-		s.client.LoginCertified(c.conn.name)
+		refused = s.client.LoginCertified(c.conn.name)
 	case !auth.Required() && (!ok || auth.Ignores(user)): // like etcd, which a proxy may send any header
-		s.client.LoginCertified("")
+		refused = s.client.LoginCertified("")
 	case !ok:
 		return rpctypes.ErrGRPCInvalidAuthToken
 	default:
-		if refused := s.client.Login("AUTH", user, password); refused != nil {
-			if s.stale = true; refused.Outcome() == command.OutcomeDenied {
-				return rpctypes.ErrGRPCInvalidAuthToken
-			}
-			return errorOf(refused)
+		refused = s.client.Login("AUTH", user, password)
+	}
+	if refused != nil {
+		if s.stale = true; refused.Outcome() == command.OutcomeDenied {
+			return rpctypes.ErrGRPCInvalidAuthToken
 		}
+		return errorOf(refused)
 	}
 	if err := c.refuseUnauthenticated(); err != nil {
 		return err
@@ -126,10 +128,8 @@ func (c *call) authenticate(r *pb.AuthenticateRequest) (*pb.AuthenticateResponse
 		return !s.client.Etcd().Required() && (!exists || s.client.Etcd().Ignores(r.Name))
 	}
 	if needless() {
-		if fresh := c.freshen(); !fresh { // another node may just have enabled logins
-			if refused := s.client.AwaitUsers(); refused != nil {
-				return nil, c.errorOfLogin(refused)
-			}
+		if refused := s.client.AwaitUsers(); refused != nil { // another node may just have enabled logins
+			return nil, c.errorOfLogin(refused)
 		}
 		if needless() {
 			return nil, rpctypes.ErrGRPCAuthNotEnabled

@@ -2,6 +2,7 @@ package server
 
 import (
 	"errors"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -69,4 +70,59 @@ func TestNodeThatCatchesUpCallsNoPasswordWrong(t *testing.T) {
 		m.dial("AUTH app pw")
 		app.send("AUTH app wrong").gets("-WRONGPASS")
 	})
+}
+
+func TestLeaderThatIsCutOffDoesNotVouchForItsUsers(t *testing.T) {
+	t.Parallel()
+	withHolding(t, func(h *holding) {
+		old := h.leader()
+		app := old.dial("CLIENT CAPA FAREWELL")
+		h.cut(old, false)
+		app.send("AUTH app pw").gets("-CLUSTERDOWN") // another leader may have this user by now
+	})
+}
+
+func TestRevokedPasswordWritesNothingThroughADeposedLeader(t *testing.T) {
+	t.Parallel()
+	withHolding(t, func(h *holding) {
+		roles := h.roles()
+		old := roles[0]
+		old.dial("ACL SETUSER app on >leaked ~* +@all", "AUTH app leaked")
+		heal := h.cut(old, false)
+		roles[1].dial().send("ACL SETUSER app resetpass >fresh").gets("+OK")
+		thief := old.dial("AUTH app leaked")
+		heal()
+		if got := thief.send("SET k v").next(); got == "+OK" {
+			h.t.Error("the revoked password has written")
+		}
+	})
+}
+
+func TestNodeThatLagsTakesNoRevokedPasswordOnAnyPort(t *testing.T) {
+	t.Parallel()
+	for port, refuses := range map[string]func(h *holding, m *rackMachine){
+		"AUTH":  func(_ *holding, m *rackMachine) { m.dial().send("AUTH app leaked").gets("-WRONGPASS") },
+		"HELLO": func(_ *holding, m *rackMachine) { m.dial().send("HELLO 3 AUTH app leaked").gets("-WRONGPASS") },
+		"HTTP": func(h *holding, m *rackMachine) {
+			if code, body := h.http(m, "GET", "/v1/kv/k?stale&token=app:leaked", "", ""); code != http.StatusForbidden {
+				h.t.Errorf("got %d %s", code, body)
+			}
+		},
+		"etcd": func(h *holding, m *rackMachine) {
+			_, err := pb.NewAuthClient(h.etcd(m)).Authenticate(h.ctx, &pb.AuthenticateRequest{Name: "app", Password: "leaked"})
+			if !errors.Is(rpctypes.Error(err), rpctypes.ErrAuthFailed) {
+				h.t.Errorf("got %v", err)
+			}
+		},
+	} {
+		t.Run(port, func(t *testing.T) {
+			withHolding(t, func(h *holding) {
+				m := h.roles()[1]
+				m.dial("ACL SETUSER app on >leaked ~* +@all", "AUTH app leaked")
+				h.lag(m, 4*time.Second)
+				h.leader().dial().send("ACL SETUSER app resetpass >fresh").gets("+OK")
+				refuses(h, m)
+			})
+		})
+	}
 }

@@ -72,7 +72,7 @@ var clientChanges = []change{
 	}},
 	// A node that lags refuses the password of a new user.
 	{"new-users-are-unknown", "internal/server TestNewUserLogsInAtANodeThatLags", `WRONGPASS.*want ".OK"`, edits{
-		{"internal/dispatch/access_login.go", `if accepted == nil && sure {`, `if false {`},
+		{"internal/dispatch/access_login.go", `sure = c.compareUsers(c.ctx, arrived.Add(usersSyncTimeout))`, `sure = c.d.backend.UsersKnown(c.ctx)`},
 	}},
 	// A distant node that lags never learns that its users are up to date, and refuses commands.
 	{"users-are-compared-in-a-fixed-time", "internal/server TestSessionIsRenewedAtADistantNodeThatLags", `the renewal got`, edits{
