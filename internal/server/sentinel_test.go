@@ -85,8 +85,9 @@ func TestSentinelTellsWhichNodesAreDownAndBack(t *testing.T) {
 			listener.gets(fmt.Sprintf("pmessage ?sdown %s slave %s:7379 %[2]s 7379 @ shop %s 7379", channel, other.ip, leader.ip))
 			listener.gets("pmessage ?sdown " + channel + " sentinel ")
 		}
+		monitor := own.dialSentinel()
 		says := func(line, want string) {
-			if got := own.dialSentinel().send(line).next(); !strings.Contains(got, want) {
+			if got := monitor.send(line).next(); !strings.Contains(got, want) {
 				r.t.Errorf("%s lacks %q: %s", line, want, got)
 			}
 		}
@@ -100,5 +101,22 @@ func TestSentinelTellsWhichNodesAreDownAndBack(t *testing.T) {
 		says("INFO sentinel", "name=shop,status=odown")
 		says("SENTINEL MASTERS", "flags s_down,o_down,master")
 		says("SENTINEL CKQUORUM shop", "-NOQUORUM")
+	})
+}
+
+// Lettuce asks only the first Sentinel that completes the handshake.
+func TestSentinelThatIsCutOffLetsClientsGoToTheNextOne(t *testing.T) {
+	t.Parallel()
+	withSentinels(t, func(r *rack) {
+		roles := r.roles()
+		old := roles[0]
+		heal := (&holding{rack: r}).cut(old, false)
+		roles[1].dialSentinel().send("HELLO 2").gets("server") // an election only delays it
+		if got := old.dialSentinel().send("HELLO 2").next(); strings.HasPrefix(got, "server") {
+			r.t.Errorf("the handshake got %s", got)
+		}
+		heal()
+		r.awaitWhole()
+		old.dialSentinel().send("HELLO 2").gets("server")
 	})
 }
