@@ -15,10 +15,11 @@ package dispatch
 //
 // A command that takes nothing, such as XREAD, always makes an attempt in place of the look. In any
 // state a request to the leader may fail. That begins an outage, and the command asks again until
-// feed.Outage says to give up. A client that is not Quick gets nil at its timeout even then.
+// feed.Outage says to give up, even beyond its timeout. Only a Quick client is refused at its timeout.
 //
 // An attempt is an ordinary command, which the leader evaluates. So this node's data, which may be
-// old, decides only when to try, and never what a client gets.
+// old, decides only when to try, and never what a client gets. The nil at a timeout is a read too:
+// it needs data that a majority has confirmed since then (timeOut).
 //
 // A command with a ticket of ONCE that ends with nothing settles its number first (settleNumbers).
 // That is the only log entry of a wait on an empty queue.
@@ -200,6 +201,9 @@ func (b *blocked) freshen() *command.Reply {
 
 // round looks at the keys, makes an attempt if that is worth it, and otherwise sleeps.
 func (b *blocked) round() *command.Reply {
+	if b.state == waiting && b.late() {
+		return b.timeOut()
+	}
 	b.c.d.waiting.look(&b.waiter)
 	after := b.feed.Applied() // before the data is read, so that the sleep misses no change
 	var reply *command.Reply
@@ -216,6 +220,22 @@ func (b *blocked) round() *command.Reply {
 	}
 	b.state = waiting
 	return b.sleep(after, b.c.d.waiting.watches(&b.waiter))
+}
+
+// timeOut is the last round. It answers nil only if the keys have nothing on current data. Otherwise
+// the waiter makes an attempt, even without the turn: after an outage, older waiters may still pause.
+func (b *blocked) timeOut() *command.Reply {
+	if b.takes() || b.mode.Stale { // any other attempt is a linearizable read
+		if refused := b.freshen(); refused != nil {
+			return refused
+		}
+	}
+	if b.takes() {
+		if supplies, fails := b.probe(); len(supplies) == 0 && !fails {
+			return new(command.NilArray())
+		}
+	}
+	return cmp.Or(b.attempt(), new(command.NilArray()))
 }
 
 // poll is round for a backend without a feed.
@@ -413,14 +433,7 @@ func (b *blocked) sleepUntil(done func() bool) *command.Reply {
 		switch notified, end := b.c.d.waiting.news(&b.waiter); {
 		case end != nil:
 			return end
-		case b.late():
-			if b.c.Quick {
-				if err := b.feed.Current(b.c.ctx); err != nil { // then "nothing has come" may be untrue
-					return b.c.feedFailed(err)
-				}
-			}
-			return new(command.NilArray())
-		case notified || done():
+		case notified || done() || b.late():
 			return nil
 		case b.spent():
 			return new(command.NilArray()) // settleNumbers finds the reply
@@ -475,10 +488,7 @@ func (b *blocked) retryAfter(refusal *command.Reply) *command.Reply {
 	if refusal == CutOff { // the waiters behind this one do not watch the feed
 		b.c.d.waiting.endBehind(&b.waiter, &b.outage)
 	}
-	switch {
-	case b.late() && !b.c.Quick:
-		return new(command.NilArray())
-	case b.late() || b.outage.TooLong(b.c.LeaderWait()):
+	if b.late() && b.c.Quick || b.outage.TooLong(b.c.LeaderWait()) {
 		return refusal
 	}
 	return b.pause(retryPause)

@@ -72,14 +72,47 @@ func TestWaitsLiveThroughAnOutage(t *testing.T) {
 	})
 }
 
-func TestTimeoutGivesNilWithoutALeader(t *testing.T) {
+func TestNodeWithoutALeaderNeverSaysThatNothingHasCome(t *testing.T) {
 	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
-		first, behind, sdk := connect(t, d).begin("BLPOP q 4"), connect(t, d).begin("BLPOP q 3"), quick(connect(t, d)).begin("BLPOP r 3")
-		f.loseLeader()
-		for _, p := range []pending{first, behind, connect(t, d).begin("BLPOP s 1"), connect(t, d).begin("XREAD BLOCK 1000 STREAMS x $")} {
-			p.gets("(nil)", 6*time.Second)
+		connect(t, d).ask("XGROUP CREATE x g $ MKSTREAM", "OK")
+		var waits []pending
+		begin := func() {
+			for _, line := range []string{
+				"BLPOP q 1", "BRPOP q 0.5", "BLMOVE q r LEFT LEFT 1", "BRPOPLPUSH q r 1", "BLMPOP 1 1 q LEFT", "BZPOPMIN z 1", "BZMPOP 1 1 z MAX",
+				"XREAD BLOCK 1000 STREAMS x $", "XREADGROUP GROUP g c BLOCK 1000 STREAMS x >", "CHANGES BLOCK 500 KEY q",
+			} {
+				waits = append(waits, connect(t, d).begin(line))
+			}
 		}
-		sdk.gets(tryAgain, time.Second)
+		begin()
+		sdk := quick(connect(t, d)).begin("BLPOP s 1")
+		f.loseLeader()
+		begin()
+		sdk.gets(tryAgain, time.Second+2*feed.MaxAge)
+		for _, p := range waits {
+			if p.gets("(error)", testWait+4*feed.MaxAge); !p.Interrupted() {
+				t.Errorf("%s would get an error reply", p.line)
+			}
+		}
+	})
+}
+
+func TestTimeoutInAnElectionWaitsForTheNextLeader(t *testing.T) {
+	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+		idle := []pending{connect(t, d).begin("BLPOP empty 1"), connect(t, d).begin("XREAD BLOCK 1000 STREAMS x $")}
+		first, second, third := connect(t, d).begin("BLPOP q 2"), connect(t, d).begin("BLPOP q 1"), connect(t, d).begin("BLPOP q 1.5")
+		f.loseLeader()
+		first.waitsFor(4 * time.Second)
+		f.set(func() { f.Peek(callOf(words("RPUSH q a a a"))) }) // the new leader has jobs that this node lacked
+		f.elect()
+		for _, p := range []pending{first, second, third} {
+			p.takes("a")
+		}
+		for _, p := range idle {
+			if p.gets("(nil)", time.Second); p.Interrupted() {
+				t.Errorf("%s is disconnected", p.line)
+			}
+		}
 	})
 }
 

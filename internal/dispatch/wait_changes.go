@@ -131,7 +131,7 @@ func (c *Client) awaitEvents(r *Request, w *watch) (events []feed.Event, refused
 			}
 		}
 	}
-	if err := c.holdCutOff(f, f.Current(c.ctx)); err != nil {
+	if err := c.holdCutOff(f, f.Freshen(c.ctx)); err != nil { // "nothing has changed" is a read
 		return nil, c.feedFailed(err)
 	}
 	// This node may have caught up just now. An error here comes again with the next call.

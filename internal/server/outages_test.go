@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"io"
 	"net"
+	"net/http"
 	"strconv"
 	"strings"
 	"testing"
@@ -98,6 +99,38 @@ func TestWaitersOfANodeThatIsCutOffAreTold(t *testing.T) {
 		within("the SDK is refused", time.Second, 8*time.Second)
 		worker.gets("EOF")
 		within("the worker is disconnected", defaultLeaderWait, defaultLeaderWait+8*time.Second)
+	})
+}
+
+func TestNodeThatIsCutOffNeverSaysThatNothingIsThere(t *testing.T) {
+	t.Parallel()
+	withHolding(t, func(h *holding) {
+		m := h.roles()[1]
+		writer, early := m.dial("SET k v"), m.dial().send("BLPOP jobs 1")
+		time.Sleep(500 * time.Millisecond)
+		h.cut(m, false)
+		h.leader().dial().send("RPUSH jobs a b").gets(":2")
+		late := m.dial().send("BLPOP jobs 1")
+		if code, body := h.http(m, "GET", "/v1/kv/missing?index=1&wait=1s", "", ""); code != http.StatusInternalServerError {
+			h.t.Errorf("a blocking query got %d %s", code, body)
+		}
+		early.gets("EOF")
+		late.gets("EOF")
+		writer.send("WAIT 1 100").gets(":1")
+	})
+}
+
+func TestElectionDisconnectsNoWorkerWhoseTimeoutFallsIntoIt(t *testing.T) {
+	t.Parallel()
+	withHolding(t, func(h *holding) {
+		roles := h.roles()
+		worker := roles[1].dial().send("BLPOP jobs 0.3")
+		time.Sleep(200 * time.Millisecond)
+		h.cut(roles[0], false)
+		if got := worker.next(); got != "" {
+			h.t.Errorf("got %q, want nil", got)
+		}
+		worker.send("PING").gets("+PONG")
 	})
 }
 

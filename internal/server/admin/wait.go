@@ -68,7 +68,7 @@ func (s *Commands) awaitCopies(ctx context.Context, want int64, timeout []byte) 
 // copies waits until the wanted number of nodes, except the leader, have every acknowledged write,
 // or until ctx ends. It returns how many nodes have them.
 func (s *Commands) copies(ctx context.Context, want int64) int {
-	copies := max(s.View.Latest().Health.Quorum-1, 0)
+	copies := max(s.View.Quorum()-1, 0)
 	var written uint64
 	for pause := waitPauseMin; int64(copies) < want && !s.Stopping(); pause = min(2*pause, waitPauseMax) {
 		if written == 0 {

@@ -74,7 +74,7 @@ func (s *Reporter) Info(ctx context.Context, args [][]byte) command.Reply {
 }
 
 func (s *Reporter) freshen(ctx context.Context) {
-	if _, _, _, led := s.Node.Group().Leader(); led && !s.Node.Group().IsLeader() {
+	if _, _, _, led := s.Node.Group().Leader(); led {
 		limited, cancel := context.WithTimeout(ctx, freshenTime)
 		_ = wait.Shared(ctx, "counts", func() error { return s.Node.Freshen(limited) })
 		cancel()

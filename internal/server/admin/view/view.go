@@ -26,6 +26,7 @@ const (
 // a node that is down.
 type View struct {
 	latest   atomic.Pointer[cluster.ClusterStatus]
+	quorum   atomic.Int64 // of the last status that a leader has answered
 	began    time.Time
 	fitness  fitness
 	observer atomic.Pointer[func(time.Time, *cluster.ClusterStatus)]
@@ -50,6 +51,9 @@ func Watch(node *cluster.Node, log *slog.Logger, name string) *View {
 			status := node.ClusterStatus(look)
 			done()
 			v.latest.Store(&status)
+			if status.Health.Quorum > 0 {
+				v.quorum.Store(int64(status.Health.Quorum))
+			}
 			if ctx.Err() != nil {
 				return
 			}
@@ -119,6 +123,9 @@ func (v *View) Peers() map[string]Peer {
 
 // Latest returns the latest status. The caller must not modify it.
 func (v *View) Latest() *cluster.ClusterStatus { return v.latest.Load() }
+
+// Quorum returns how many voters a write needs, as a leader has last said. It is 0 before that.
+func (v *View) Quorum() int { return int(v.quorum.Load()) }
 
 // Fit returns nil if the other nodes may rely on this one, otherwise an error with the reason.
 func (v *View) Fit(now time.Time) error { return v.fitness.check(now) }
