@@ -48,9 +48,7 @@ func TestPlainClientsWaitForAMajority(t *testing.T) {
 	if got := fmt.Sprint(sdk.Do("INCRBY", "n", "1000")); !strings.HasPrefix(got, "CLUSTERDOWN") {
 		t.Errorf("the SDK got %s", got)
 	}
-	if got := fmt.Sprint(harness.DialRedis(t, node.Resp).Do("BLPOP", "q", "0.1")); got != "<nil>" {
-		t.Errorf("BLPOP got %s at its timeout", got)
-	}
+	pop := beginWaiting(t, node, "BLPOP q 0.1")
 	if node.Ready() == nil {
 		t.Error("the node is ready without a leader")
 	}
@@ -60,6 +58,7 @@ func TestPlainClientsWaitForAMajority(t *testing.T) {
 	transaction.gets("[1 2]")
 	script.gets("1")
 	read.gets("0")
+	pop.gets("<nil>")
 	if got := <-put; got != "200 true" {
 		t.Errorf("the PUT got %s", got)
 	}
