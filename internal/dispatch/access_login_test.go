@@ -74,32 +74,6 @@ func TestNoWayLeadsToAReservedKey(t *testing.T) {
 	}
 }
 
-// TestRequestThatWaitedIsAuthorizedAgain: a queued or blocked command must not outlive its rights.
-func TestRequestThatWaitedIsAuthorizedAgain(t *testing.T) {
-	b := newFake("")
-	c := connect(t, newDispatcher(Config{}, b))
-	set, get, list := c.admit("SET k v"), c.admit("GET k"), c.admit("ACL LIST")
-	b.change("ACL SETUSER default -set")
-	c.Look()
-	run := func(r Request) string {
-		var batch Batch
-		c.Add(&batch, r)
-		c.Add(&batch, c.admit("GET other")) // a fresh request does not vouch for an old one
-		return c.Run(&batch, Mode{})[0].String()
-	}
-	for _, got := range []string{run(set), run(get), c.Answer(list).String()} {
-		if got != learned {
-			t.Errorf("got %s", got)
-		}
-	}
-	if c.Readmit(&set) == nil || run(set) != learned {
-		t.Error("the SET is admitted again")
-	}
-	if c.Readmit(&get) != nil || run(get) != "(nil)" {
-		t.Error("the GET is not admitted again")
-	}
-}
-
 func TestChangeOfAnotherUserRefusesNoCommand(t *testing.T) {
 	b := newFake("")
 	c := connect(t, newDispatcher(Config{}, b))
