@@ -1,8 +1,8 @@
 package client
 
 // Only the cluster can save a popped job if the program dies, or if it stops asking in an outage. So
-// a node with --redeliver returns the job to its list unless the client confirms it. The client does
-// that by settling the next number of the pop's slot, which any node accepts. It follows two rules:
+// the cluster returns the job to its key unless the client confirms it. The client does that by
+// settling the next number of the pop's slot, which any node accepts. It follows two rules:
 //
 //   - A pop returns once its confirmation is written, because the program may exit without Close.
 //     The answer is awaited in the background.
@@ -18,6 +18,8 @@ import (
 const (
 	// redeliverCapability is also the answer of a node that accepts the capability.
 	redeliverCapability = "REDELIVER"
+	// sortedCapability extends it from lists to sorted sets.
+	sortedCapability = "REDELIVER-SORTED"
 	// confirmingPrefix begins the slots whose jobs the client confirms. A ONCE that the program sends
 	// with Do has another slot.
 	confirmingPrefix = "ack:"
@@ -25,13 +27,13 @@ const (
 	confirmWriteTime = 250 * time.Millisecond
 )
 
-var listPops = set("BLMPOP BLPOP BRPOP LMPOP LPOP RPOP")
+var deliveredPops = set("BLMPOP BLPOP BRPOP LMPOP LPOP RPOP BZMPOP BZPOPMAX BZPOPMIN ZMPOP ZPOPMAX ZPOPMIN")
 
 // noteDeliveries marks the requests whose jobs may need a confirmation after a try on c.
 func (c *conn) noteDeliveries(requests []request) {
 	for i := range requests {
 		r := &requests[i]
-		r.delivered = c.redelivers && listPops[r.name]
+		r.delivered = c.redelivers && deliveredPops[r.name]
 	}
 }
 
@@ -68,7 +70,10 @@ func (o *operation) confirmJobs(requests []request, outcomes []outcome) {
 func (r *request) mayNeedConfirmation() bool { return r.delivered && r.slot != nil }
 
 // hasJob reports whether the outcome of a pop has a job.
-func (o outcome) hasJob() bool { return o.fate == answered && o.reply != nil }
+func (o outcome) hasJob() bool {
+	elements, isArray := o.reply.([]any)
+	return o.fate == answered && o.reply != nil && (!isArray || len(elements) > 0)
+}
 
 // mayHideJob reports whether a pop may have taken a job that is not in this outcome.
 func (o outcome) mayHideJob() bool {

@@ -93,7 +93,7 @@ func (c *conn) greet(ctx context.Context, password string) (view, error) {
 	}
 	greeting := []request{
 		{name: "HELLO", args: hello}, {name: "PING"}, {name: "INFO", args: []string{"raft"}},
-		{name: "CLIENT", args: []string{"CAPA", "FAREWELL", "INDEPENDENT", redeliverCapability}},
+		{name: "CLIENT", args: []string{"CAPA", "FAREWELL", "INDEPENDENT", redeliverCapability, sortedCapability}},
 	}
 	if c.node.core.pinned { // it needs no leader, and its commands must keep their order
 		greeting = []request{greeting[0], {name: "CLIENT", args: []string{"CAPA", "FAREWELL"}}}

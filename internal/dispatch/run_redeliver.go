@@ -1,6 +1,6 @@
 package dispatch
 
-// This file passes the pops of protected queues through package redeliver.
+// This file passes the pops of clients through package redeliver.
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
 )
 
-// TrackDeliveries makes the client's pops at-least-once. It returns nil without --redeliver.
+// TrackDeliveries makes the client's pops at-least-once. It returns nil without a tracker.
 func (c *Client) TrackDeliveries(progress func() redeliver.Progress) *redeliver.Conn {
 	if t := c.d.cfg.Deliveries; t != nil {
 		c.deliveries = t.NewConn(c.from.Addr, progress)
@@ -40,7 +40,7 @@ func (c *Client) protectOnce(call *command.Call, ticket *receipt.Ticket) *comman
 		return nil
 	}
 	pop := c.d.cfg.Deliveries.PopFor(call, *ticket)
-	if pop == nil {
+	if pop == nil || redeliver.IsSortedPop(call) && !c.ConfirmsSorted {
 		return nil
 	}
 	protects, known := c.d.protectsQueues(c.ctx)
@@ -109,8 +109,9 @@ func (c *Client) awaitResumption(ctx context.Context, pause time.Duration) {
 	}
 }
 
-// protectsQueues reports whether the cluster has the feature level, and raises it if it can. While
-// something holds the level back, the node asks the leader only once a second.
+// protectsQueues reports whether the cluster has the feature level. Only --redeliver raises
+// it, because that closes the downgrade window. While something holds the level back, the node asks
+// the leader only once a second.
 func (d *Dispatcher) protectsQueues(ctx context.Context) (protects, known bool) {
 	if d.backend.NeedLevel(d.ended, keyspace.LevelDeliveries) == nil {
 		return true, true
@@ -120,12 +121,15 @@ func (d *Dispatcher) protectsQueues(ctx context.Context) (protects, known bool) 
 	}
 	ctx, cancel := context.WithTimeout(ctx, levelWait+d.slack())
 	defer cancel()
-	err := d.backend.NeedLevel(downgrade.For(ctx, "--redeliver"), keyspace.LevelDeliveries)
+	if d.cfg.Deliveries.NamesQueues() {
+		ctx = downgrade.For(ctx, "--redeliver")
+	}
+	err := d.backend.NeedLevel(ctx, keyspace.LevelDeliveries)
 	if err == nil || ctx.Err() != nil {
 		return err == nil, err == nil
 	}
 	if before := d.unprotectedAt.Swap(new(time.Now())); before == nil {
-		d.cfg.Logger.Warn("the queues are not protected yet: --redeliver needs feature level 7", "reason", err)
+		d.cfg.Logger.Warn("the queues are not protected yet: redelivery needs feature level 7", "reason", err)
 	}
 	return false, true
 }

@@ -17,9 +17,12 @@ import (
 // package has an alias of Config.
 func RedeliverOf(c *Config) *redeliver.Patterns { return &c.redeliver }
 
+// AtMostOnceOf returns the patterns of --at-most-once.
+func AtMostOnceOf(c *Config) *redeliver.Patterns { return &c.atMostOnce }
+
 // redelivery has the parts that bring popped jobs back.
 type redelivery struct {
-	tracker  *redeliver.Tracker // nil without --redeliver
+	tracker  *redeliver.Tracker
 	sweeper  *redeliver.Sweeper
 	cancel   context.CancelFunc // nil until they run
 	failures failureWatch       // owned by observe
@@ -28,9 +31,10 @@ type redelivery struct {
 
 func (s *Server) openRedelivery(peek func(command.Call) command.Reply, try redeliver.Runner) {
 	log := logging.Limit(s.log)
-	if !s.cfg.redeliver.Empty() {
-		s.redelivery.tracker = redeliver.New(redeliver.Config{Patterns: s.cfg.redeliver, Try: try, Peek: peek, Log: log})
-	}
+	s.redelivery.tracker = redeliver.New(redeliver.Config{
+		Patterns: s.cfg.redeliver, AtMostOnce: s.cfg.atMostOnce, Try: try, Peek: peek, Log: log,
+		Level: func() int { return s.node.Load().Group().Level() },
+	})
 	reached := false
 	s.redelivery.sweeper = &redeliver.Sweeper{
 		Try: try, Log: log, Store: func() redeliver.Store { return s.node.Load().Group().ReadTx() },
@@ -51,16 +55,11 @@ func (r *redelivery) start() {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	r.cancel = func() { cancel(command.ErrGone) } // nobody needs the outcome of a last write
 	r.running.Go(func() { r.sweeper.Run(ctx) })
-	if r.tracker != nil {
-		r.running.Go(func() { r.tracker.Run(ctx) })
-	}
+	r.running.Go(func() { r.tracker.Run(ctx) })
 }
 
 // observe is an observer of the view.
 func (r *redelivery) observe(now time.Time, status *cluster.ClusterStatus) {
-	if r.tracker == nil {
-		return
-	}
 	r.tracker.SetLeadersKeepPolls(!slices.ContainsFunc(status.Nodes, dropsPolls))
 	r.tracker.SetLeadersKnowRQ(!slices.ContainsFunc(status.Nodes, ignoresRQ))
 	failed := r.failures.observe(now, status.Nodes)
@@ -91,9 +90,6 @@ func (r *redelivery) stop() {
 // the last of these. So a graceful stop returns no job that a worker has.
 func (s *Server) finishDeliveries(ctx context.Context) error {
 	tracker, group := s.redelivery.tracker, s.node.Load().Group()
-	if tracker == nil {
-		return nil
-	}
 	tracker.Drain(ctx, group.Slack())
 	err := s.closeClients()
 	tracker.Drain(ctx, group.Slack())

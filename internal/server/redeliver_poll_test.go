@@ -36,12 +36,12 @@ func (m *rackMachine) poll(queue string) rackConn {
 }
 
 // withPollers runs a test twice. The second time, the nodes poll as they do beside release 0.10.
-func withPollers(t *testing.T, patterns string, test func(r *rack)) {
+func withPollers(t *testing.T, test func(r *rack)) {
 	t.Parallel()
-	protect := func(cfg *Config) { cfg.redeliver, _ = redeliver.ParsePatterns(patterns) }
-	t.Run("upgraded", func(t *testing.T) { withRack(t, 3, protect, test) })
+	exempt := func(cfg *Config) { cfg.atMostOnce, _ = redeliver.ParsePatterns("queue:unprotected") }
+	t.Run("upgraded", func(t *testing.T) { withRack(t, 3, exempt, test) })
 	t.Run("upgrading", func(t *testing.T) {
-		withRack(t, 3, protect, func(r *rack) {
+		withRack(t, 3, exempt, func(r *rack) {
 			for _, m := range r.machines {
 				s := m.server.Load()
 				s.view.Observe(func(time.Time, *cluster.ClusterStatus) { s.redelivery.tracker.SetLeadersKeepPolls(false) })
@@ -53,7 +53,7 @@ func withPollers(t *testing.T, patterns string, test func(r *rack)) {
 }
 
 func TestScheduledJobSurvivesThePollersNode(t *testing.T) {
-	withPollers(t, "queue:*,shop:eu:queue:mail", func(r *rack) {
+	withPollers(t, func(r *rack) {
 		sets := map[string]string{"schedule": "queue:mail", "shop:eu:retry": "shop:eu:queue:mail"}
 		scripts := []string{pollByScore, pollByRange, pollByPopMin}
 		for role := range 2 {
@@ -80,7 +80,7 @@ func TestScheduledJobSurvivesThePollersNode(t *testing.T) {
 }
 
 func TestScheduledJobReachesItsQueueOnce(t *testing.T) {
-	withPollers(t, "queue:*", func(r *rack) {
+	withPollers(t, func(r *rack) {
 		m := r.roles()[1]
 		pushes := map[string][]string{
 			"pushed": {enqueue("pushed")}, "multi": {"MULTI", enqueue("multi"), "EXEC"}, "killed": nil,
@@ -106,7 +106,7 @@ func TestScheduledJobReachesItsQueueOnce(t *testing.T) {
 }
 
 func TestOnlyScheduledJobsThatWereMeantToRunReturn(t *testing.T) {
-	withPollers(t, "queue:a*", func(r *rack) {
+	withPollers(t, func(r *rack) {
 		m := r.roles()[1]
 		m.poll("a-vetoed").send(pollSchedule).next()
 		_ = m.poll("unprotected").Close()
@@ -123,7 +123,7 @@ func TestOnlyScheduledJobsThatWereMeantToRunReturn(t *testing.T) {
 }
 
 func TestScheduledJobSurvivesARefusedPushAtFullMemory(t *testing.T) {
-	withPollers(t, "queue:*", func(r *rack) {
+	withPollers(t, func(r *rack) {
 		m := r.roles()
 		c := m[1].dial(schedule("schedule", "a"), schedule("schedule", "b"))
 		m[0].node().Group().SetMaxMemory(1)

@@ -21,6 +21,7 @@ const jobsAreBack = 10 * time.Second
 func protectQueues(cfg *Config) {
 	forBulk(cfg)
 	cfg.redeliver, _ = redeliver.ParsePatterns("queue:*")
+	cfg.atMostOnce, _ = redeliver.ParsePatterns("semaphore,unprotected")
 }
 
 // leaveUnread sends commands, and closes the connection without reading the last reply.
@@ -39,15 +40,23 @@ func (r *rack) wantList(db int, key, want string) {
 	}
 }
 
-func (r *rack) wantNoDeliveries() {
+func (r *rack) deliveryKeys() (keys []string) {
 	r.t.Helper()
 	prefix := []byte(keyspace.Deliveries)
 	_, _, err := r.leader().node().Group().ReadTx().Walk(prefix, prefix, func(key []byte, _ command.Meta) command.Step {
-		r.t.Errorf("the record %q is left", key)
-		return command.Step{Stop: true}
+		keys = append(keys, string(key))
+		return command.Step{}
 	})
 	if err != nil {
 		r.t.Error(err)
+	}
+	return keys
+}
+
+func (r *rack) wantNoDeliveries() {
+	r.t.Helper()
+	if keys := r.deliveryKeys(); len(keys) > 0 {
+		r.t.Errorf("%d records are left, such as %q", len(keys), keys[0])
 	}
 }
 
@@ -124,8 +133,7 @@ func TestJobThatItsClientHasDoesNotReturn(t *testing.T) {
 
 func TestJobThatRQIsSlowToBeginSurvivesItsNode(t *testing.T) {
 	t.Parallel()
-	protectRQ := func(cfg *Config) { cfg.redeliver, _ = redeliver.ParsePatterns("rq:queue:*") }
-	withRack(t, 3, protectRQ, func(r *rack) {
+	withRack(t, 3, forBulk, func(r *rack) {
 		m := r.roles()[1]
 		for _, id := range []string{"slow", "begun", "deleted"} {
 			m.dial("SELECT 4", "HSET rq:job:"+id+" status queued", "RPUSH rq:queue:default "+id, "BLPOP rq:queue:default 1")
@@ -219,10 +227,29 @@ func TestQueuesAreNotProtectedBelowTheirLevel(t *testing.T) {
 
 // popAll lets workers at a machine pop jobs during an event, and then takes what is left.
 func (r *rack) popAll(at *rackMachine, workers int, event func()) (lost, repeated int) {
+	return r.popAllFrom(listQueue, at, workers, event)
+}
+
+// queueKind has the commands for one type of queue. The reply to pop has the element after the key.
+type queueKind struct{ push, beforeElement, pop, read string }
+
+var (
+	listQueue   = queueKind{"RPUSH queue:a", "", "BLPOP queue:a 20", "LRANGE queue:a 0 -1"}
+	sortedQueue = queueKind{"ZADD queue:a", "7 ", "BZPOPMIN queue:a 20", "ZRANGE queue:a 0 -1"}
+)
+
+// take returns false if the pop gets no element.
+func (q queueKind) take(c rackConn) (element string, ok bool) {
+	rest, ok := strings.CutPrefix(c.send(q.pop).next(), "queue:a ")
+	element, _, _ = strings.Cut(rest, " ")
+	return element, ok
+}
+
+func (r *rack) popAllFrom(q queueKind, at *rackMachine, workers int, event func()) (lost, repeated int) {
 	const jobs = 600
-	push := []string{"RPUSH queue:a"}
+	push := []string{q.push}
 	for i := range jobs {
-		push = append(push, fmt.Sprint(i))
+		push = append(push, fmt.Sprint(q.beforeElement, i))
 	}
 	at.do(strings.Join(push, " "))
 	got := make(chan string, 10*jobs)
@@ -232,7 +259,7 @@ func (r *rack) popAll(at *rackMachine, workers int, event func()) (lost, repeate
 		working.Go(func() {
 			defer c.Close()
 			for {
-				job, ok := strings.CutPrefix(c.send("BLPOP queue:a 20").next(), "queue:a ")
+				job, ok := q.take(c)
 				if !ok {
 					return
 				}
@@ -247,7 +274,7 @@ func (r *rack) popAll(at *rackMachine, workers int, event func()) (lost, repeate
 	leader := r.leader()
 	time.Sleep(jobsAreBack)
 	r.wantNoDeliveries()
-	all := strings.Fields(leader.dial().send("LRANGE queue:a 0 -1").next())
+	all := strings.Fields(leader.dial().send(q.read).next())
 	for len(got) > 0 {
 		all = append(all, <-got)
 	}

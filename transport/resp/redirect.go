@@ -30,6 +30,8 @@ func (c *session) capabilities(names [][]byte) command.Reply {
 		case command.IsWord(name, "REDELIVER") && c.deliveries != nil:
 			c.client.ConfirmsJobs = true
 			reply = command.Simple("REDELIVER")
+		case command.IsWord(name, "REDELIVER-SORTED"):
+			c.client.ConfirmsSorted = true
 		}
 	}
 	return reply

@@ -1,6 +1,6 @@
 package backup
 
-// This file returns the popped jobs that were unconfirmed at the moment of a backup (--redeliver).
+// This file returns the popped jobs that were unconfirmed at the moment of a backup.
 
 import (
 	"cmp"

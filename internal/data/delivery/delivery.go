@@ -2,19 +2,22 @@
 // redeliver decides what becomes of each job, and package command carries that out.
 //
 //	key      keyspace.Deliveries id
-//	value    right(1) expiry(varint) len list len resets { len element }*
+//	value    source(1) expiry(varint) len list len resets { len element }*
+//	source   0: the head of a list; 1: its tail; 2: a sorted set, whose elements are score(8) member
 //	renewal  under the key and "+": empty, or one byte after a reset; its version tells its age
 //	id       database(1) counter(8) random(6), or with ONCE: database(1) slot(12) number(2)
 //	note     keyspace.QueueNotes database(1) kind(1) hash(16); see notes.go
 //	pop      id len { id }* { len list }*     on its way to the leader; see Pop
+//	         or, if it shares a record: 0xff shared-id pop
 //
-// All of these need feature level 7.
+// All of these need feature level 7. Sorted sets and shared records need level 8.
 package delivery
 
 import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"math"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
@@ -93,32 +96,89 @@ func ParseIDs(b []byte) (ids []ID, err error) {
 	return ids, nil
 }
 
-// Record has what one pop has taken.
+// Record has what one pop has taken, or several that share it.
 type Record struct {
-	List     []byte   // the key, without its database
-	Right    bool     // the elements are from the tail
-	ExpireAt int64    // of the list, in ms of the cluster's clock; 0 means never
-	Elements [][]byte // in the order in which they were popped
-	Resets   []byte   // for each element, how many resets have followed its pops; may be empty
+	List     []byte    // the key of a list or a sorted set, without its database
+	Right    bool      // the elements are from the tail of a list
+	ExpireAt int64     // of the key, in ms of the cluster's clock; 0 means never
+	Elements [][]byte  // in the order in which they were popped
+	Scores   []float64 // nil unless the elements are members of a sorted set
+	Resets   []byte    // for each element, how many resets have followed its pops; may be empty
+}
+
+// The first byte of a Record.
+const (
+	fromHead = iota
+	fromTail
+	fromSortedSet
+)
+
+const scoreBytes = 8
+
+// shareBytes is the size from which a record takes in no further pop. Each one copies the record.
+const shareBytes = 4 << 10
+
+// Kind returns the type of the record's key.
+func (r *Record) Kind() keyspace.Kind {
+	if r.Scores != nil {
+		return keyspace.SortedSet
+	}
+	return keyspace.List
 }
 
 // Encode returns the stored form.
 func (r *Record) Encode() []byte {
-	size := 16 + len(r.List)
+	return r.appendElements(r.appendHeader(make([]byte, 0, r.size())))
+}
+
+// Join returns the stored form of an earlier record with the elements of r at its end. It returns
+// false if that record is full, or if r has anything besides its elements that the record lacks.
+func (r *Record) Join(earlier []byte) (joined []byte, ok bool) {
+	if len(earlier) >= shareBytes || len(r.Resets) > 0 {
+		return nil, false
+	}
+	header := r.appendHeader(make([]byte, 0, len(earlier)+r.size()))
+	elements, alike := bytes.CutPrefix(earlier, header)
+	if !alike {
+		return nil, false
+	}
+	return r.appendElements(append(header, elements...)), true
+}
+
+// size estimates the length of the stored form.
+func (r *Record) size() int {
+	size := 16 + len(r.List) + scoreBytes*len(r.Scores)
 	for _, element := range r.Elements {
 		size += len(element) + 2
 	}
-	b := make([]byte, 1, size)
-	if r.Right {
-		b[0] = 1
+	return size
+}
+
+func (r *Record) appendHeader(b []byte) []byte {
+	source := byte(fromHead)
+	switch {
+	case r.Scores != nil:
+		source = fromSortedSet
+	case r.Right:
+		source = fromTail
 	}
-	b = binary.AppendVarint(b, r.ExpireAt)
-	return appendStrings(appendStrings(b, r.List, r.Resets), r.Elements...)
+	return appendStrings(binary.AppendVarint(append(b, source), r.ExpireAt), r.List, r.Resets)
+}
+
+func (r *Record) appendElements(b []byte) []byte {
+	if r.Scores == nil {
+		return appendStrings(b, r.Elements...)
+	}
+	for i, member := range r.Elements {
+		b = binary.AppendUvarint(b, uint64(scoreBytes+len(member)))
+		b = append(binary.BigEndian.AppendUint64(b, math.Float64bits(r.Scores[i])), member...)
+	}
+	return b
 }
 
 // ParseRecord is the inverse of Encode. The result refers to parts of b.
 func ParseRecord(b []byte) (Record, error) {
-	if len(b) == 0 || b[0] > 1 {
+	if len(b) == 0 || b[0] > fromSortedSet {
 		return Record{}, errMalformed
 	}
 	expireAt, n := binary.Varint(b[1:])
@@ -129,25 +189,52 @@ func ParseRecord(b []byte) (Record, error) {
 	if !ok || len(parts) < 3 {
 		return Record{}, errMalformed
 	}
-	return Record{List: parts[0], Right: b[0] == 1, ExpireAt: expireAt, Resets: parts[1], Elements: parts[2:]}, nil
+	r := Record{List: parts[0], Right: b[0] == fromTail, ExpireAt: expireAt, Resets: parts[1], Elements: parts[2:]}
+	if b[0] != fromSortedSet {
+		return r, nil
+	}
+	for i, element := range r.Elements {
+		if len(element) < scoreBytes {
+			return Record{}, errMalformed
+		}
+		score := math.Float64frombits(binary.BigEndian.Uint64(element))
+		if math.IsNaN(score) {
+			return Record{}, errMalformed
+		}
+		r.Scores, r.Elements[i] = append(r.Scores, score), element[scoreBytes:]
+	}
+	return r, nil
 }
 
 // Pop travels with a command whose elements the leader must keep.
 type Pop struct {
 	ID        ID
 	Confirmed []ID     // earlier deliveries, whose records the same entry deletes
-	Except    [][]byte // the command's lists that match no pattern
+	Except    [][]byte // the command's keys that are exempt
+	// Shared is nil, or names a record for equal pops of one pipeline. The leader uses ID only if
+	// the elements cannot join that record. So the client's node must confirm both.
+	Shared *ID
 }
+
+// sharedMark begins a Pop with Shared. No id begins with it.
+const sharedMark = 0xff
 
 // Append appends the form in which a node forwards p.
 func (p *Pop) Append(dst []byte) []byte {
+	if p.Shared != nil {
+		dst = append(append(dst, sharedMark), p.Shared[:]...)
+	}
 	dst = appendStrings(append(dst, p.ID[:]...), JoinIDs(p.Confirmed...))
 	return appendStrings(dst, p.Except...)
 }
 
 // ParsePop is the inverse of Append. The result refers to parts of b.
 func ParsePop(b []byte) (*Pop, error) {
-	if len(b) <= idBytes || b[0] >= keyspace.Databases {
+	var shared *ID
+	if len(b) > idBytes && b[0] == sharedMark {
+		shared, b = new(ID(b[1:])), b[1+idBytes:]
+	}
+	if len(b) <= idBytes || b[0] >= keyspace.Databases || shared != nil && shared[0] != b[0] {
 		return nil, errMalformed
 	}
 	parts, ok := parseStrings(b[idBytes:])
@@ -158,7 +245,7 @@ func ParsePop(b []byte) (*Pop, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Pop{ID: ID(b), Confirmed: confirmed, Except: parts[1:]}, nil
+	return &Pop{ID: ID(b), Confirmed: confirmed, Except: parts[1:], Shared: shared}, nil
 }
 
 // Holder gives command.Call a Pop. It adds no exported name to that released type.

@@ -42,7 +42,11 @@ func withoutBrackets(repr string) string {
 // IsKombuPop reports whether Kombu, the transport below Celery, has popped an element with a command.
 // It parses nothing, because it sees each job. Kombu writes the body first, and sends only BRPOP.
 func IsKombuPop(command string, element []byte) bool {
-	return command == "brpop" && bytes.HasPrefix(element, []byte(`{"body":`)) && bytes.Contains(element, []byte(`"delivery_tag"`))
+	return command == "brpop" && isKombuMessage(element)
+}
+
+func isKombuMessage(element []byte) bool {
+	return bytes.HasPrefix(element, []byte(`{"body":`)) && bytes.Contains(element, []byte(`"delivery_tag"`))
 }
 
 // CutPriority splits the key of a list into Celery's queue and a priority. It returns any other key

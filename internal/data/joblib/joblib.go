@@ -32,6 +32,15 @@ type Job struct {
 	OldestAtTail bool `json:"oldest_at_tail,omitempty"`
 }
 
+// IsJob reports whether an element of a list is a job of one of the libraries. It sees each pop, so
+// it parses nothing. Sidekiq and Resque both name a class, and give their lists the same names.
+func IsJob(list, element []byte) bool {
+	if isRQQueue(list) || isKombuMessage(element) {
+		return true
+	}
+	return isObject(element) && prefixThrough(list, queueInfix) != nil && bytes.Contains(element, []byte(`"class"`))
+}
+
 // Parse recognizes a job that is a member of the collection with the given key. RQ's members are
 // only ids; see RQJobPrefix.
 func Parse(key, member []byte) (job Job, ok bool) {

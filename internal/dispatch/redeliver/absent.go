@@ -53,18 +53,20 @@ func (c *Conn) HasUnrendered() bool {
 // InputEnded notes that the client has closed its side. The jobs that it did not have by then return.
 //
 // mayRead says that the client may have closed only its own half, as netcat does. It would get the
-// same job for ever. So if the connection takes the reply, that counts like a reset after it.
+// same job for ever. So if the connection takes the reply, that counts like a reset after it. The
+// same holds for a plain element, unless its client may have timed out.
 func (c *Conn) InputEnded(mayRead bool) {
 	if c == nil || len(c.jobs)+len(c.unrendered) == 0 {
 		return
 	}
 	c.observe(c.jobs)
+	mayHaveTimedOut := time.Since(c.askedAt) >= startTime || c.hasJustResumed()
 	c.t.mu.Lock()
 	defer c.t.mu.Unlock()
 	for _, j := range slices.Concat(c.jobs, c.unrendered) {
 		switch {
 		case j.state >= delivered, j.arrived(), j.halfClosed:
-		case mayRead:
+		case mayRead, j.plain && !mayHaveTimedOut:
 			j.halfClosed = true
 		default:
 			j.state = over
@@ -99,6 +101,9 @@ func (c *Conn) SessionEnded(staysOpen func() bool) {
 		j.halfClosed = false
 	}
 }
+
+// hasJustResumed reports whether the last pop may have been delayed by a network partition.
+func (c *Conn) hasJustResumed() bool { return time.Since(c.resumedAt) < maxProbeTime }
 
 // busy reports whether the client has just shown that it reads its jobs.
 func (c *Conn) busy() bool { return time.Since(c.readAt) < busyTime }
@@ -138,6 +143,7 @@ func (c *Conn) AwaitProbe(ctx context.Context, position int64) {
 			for _, j := range slices.Concat(c.jobs, c.unrendered) {
 				j.needsProbe = false
 			}
+			c.resumedAt = time.Time{}
 			return
 		}
 	}

@@ -25,7 +25,8 @@ type Conn struct {
 	servedAt   time.Time // The last job was rendered then.
 	readAt     time.Time // It is the servedAt of the last job that the client has followed with a pop.
 	flushedAt  time.Time // All input was last answered then.
-	resumedAt  time.Time // A pop last ended a silence of silenceTime then.
+	askedAt    time.Time // The last pop arrived then.
+	resumedAt  time.Time // A pop last ended a silence of silenceTime then. A passed probe clears it.
 	polls      bool      // The client has polled for scheduled jobs.
 
 	// slow says that the client has gone on reading after a stall. So it was only busy, and would get
@@ -38,38 +39,45 @@ func (t *Tracker) NewConn(addr net.Addr, progress func() Progress) *Conn {
 	return &Conn{t: t, addr: addr, progress: progress, flushedAt: time.Now()}
 }
 
+// maxSharers limits the pops of one record. If the outcome of one is unknown, all their elements
+// return.
+const maxSharers = 32
+
 // Run passes calls to run, and gives each covered pop a delivery. The cluster must have feature
 // level 7.
 func (c *Conn) Run(calls []command.Call, run func([]command.Call) []command.Reply) (replies []command.Reply) {
 	sent := slices.Clone(calls)
-	jobs, first := make([]*job, len(calls)), -1
+	var jobs []*job
+	var last *job
 	for i := range calls {
-		if covered, others := c.t.match(&calls[i]); covered {
-			jobs[i] = c.begin(calls[i].DB, others)
-			c.prepare(jobs[i], &sent[i])
-			if first < 0 {
-				first = i
-			}
+		covered, exempt := c.t.match(&calls[i])
+		switch {
+		case !covered:
+		case last != nil && len(last.calls) < maxSharers && c.t.mayShare(&calls[last.calls[0]], &calls[i]):
+			c.share(last, i, &sent[i])
+		default:
+			last = c.begin(i, calls[i].DB, exempt)
+			c.prepare(last, &sent[i])
+			jobs = append(jobs, last)
 		}
 	}
-	if first < 0 {
+	if len(jobs) == 0 {
 		return run(calls)
 	}
-	carried := c.carry(&jobs[first].pop)
+	carried, first := c.carry(&jobs[0].pop), jobs[0].calls[0]
 	defer func() { // also after a panic, or the jobs would be renewed for ever
 		c.endCarrying(carried, first < len(replies) && !replies[first].IsErr())
-		for i, j := range jobs {
-			switch {
-			case j == nil:
+		for _, j := range jobs {
+			switch i := j.calls[0]; {
 			case i >= len(replies):
-				c.endPop(j, &calls[i], command.Nil())
+				c.endPop(j, calls, nil)
 			case calls[i].Spec.Script:
 				replies[i] = c.endPoll(j, &calls[i], replies[i])
 			case j.asScript:
 				replies[i] = replyOfScriptedMove(replies[i])
-				c.endPop(j, &calls[i], replies[i])
+				c.endPop(j, calls, replies)
 			default:
-				c.endPop(j, &calls[i], replies[i])
+				c.endPop(j, calls, replies)
 			}
 		}
 	}()
@@ -96,18 +104,38 @@ func (c *Conn) prepare(j *job, call *command.Call) {
 	delivery.Attach(call, &j.pop)
 }
 
-func (c *Conn) begin(db int, except [][]byte) *job {
-	t, j := c.t, &job{conn: c, reportedAt: time.Now()}
+// begin returns the job for the call with an index.
+func (c *Conn) begin(index, db int, exempt [][]byte) *job {
+	t, j := c.t, c.newJob(index)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.counter++
-	j.pop = delivery.Pop{ID: delivery.NewID(db, t.counter, t.random), Except: except}
+	j.pop = delivery.Pop{ID: t.newIDLocked(db), Except: exempt}
 	t.jobs = append(t.jobs, j)
 	t.work.Notify()
 	return j
 }
 
-// maxCarried keeps a pop short enough for the proposer.
+func (c *Conn) newJob(index int) *job {
+	now := time.Now()
+	return &job{conn: c, calls: []int{index}, beganAt: now, reportedAt: now}
+}
+
+func (t *Tracker) newIDLocked(db int) delivery.ID {
+	t.counter++
+	return delivery.NewID(db, t.counter, t.random)
+}
+
+// share adds a further pop to a job that has not run yet.
+func (c *Conn) share(j *job, index int, call *command.Call) {
+	j.calls, j.pop.Shared = append(j.calls, index), &j.pop.ID
+	c.t.mu.Lock()
+	defer c.t.mu.Unlock()
+	id := c.t.newIDLocked(call.DB)
+	j.sharers = append(j.sharers, id)
+	delivery.Attach(call, &delivery.Pop{ID: id, Shared: &j.pop.ID})
+}
+
+// maxCarried keeps a pop short enough for the proposer. The sharers of the last job come on top.
 const maxCarried = 16
 
 // carry gives a pop the confirmations of the connection's earlier jobs, and returns these jobs.
@@ -115,10 +143,10 @@ func (c *Conn) carry(pop *delivery.Pop) (carried []*job) {
 	c.t.mu.Lock()
 	defer c.t.mu.Unlock()
 	for _, j := range c.jobs[:min(len(c.jobs), maxCarried)] {
-		if j.state == delivered && !j.confirming {
+		if j.state == delivered && !j.confirming && len(pop.Confirmed) < maxCarried {
 			j.confirming = true
 			carried = append(carried, j)
-			pop.Confirmed = append(pop.Confirmed, j.pop.ID)
+			pop.Confirmed = j.appendIDs(pop.Confirmed)
 		}
 	}
 	return carried
@@ -138,16 +166,33 @@ func (c *Conn) endCarrying(carried []*job, applied bool) {
 	c.answered = max(c.answered-done, 0)
 }
 
-// endPop notes the reply. A pop that has failed may have left a record, which then returns.
-func (c *Conn) endPop(j *job, call *command.Call, reply command.Reply) {
-	list, popped := Popped(call, reply)
-	if len(j.pop.Except) > 0 && !c.t.cfg.Patterns.Match(list) {
-		popped = nil
+// poppedBy returns what the client gets from the calls of a job. If that may not be all that the
+// record has, it returns nothing, so that the record returns.
+func (c *Conn) poppedBy(j *job, calls []command.Call, replies []command.Reply) (list []byte, popped [][]byte) {
+	for _, i := range j.calls {
+		if i >= len(replies) {
+			break
+		}
+		if mayHideElements(&replies[i]) {
+			return nil, nil
+		}
+		list, popped = appendPopped(popped, &calls[i], replies[i])
 	}
+	if len(j.pop.Except) > 0 && !c.t.protects(list) {
+		return nil, nil
+	}
+	return list, popped
+}
+
+// endPop notes the replies. A pop that has failed may have left a record, which then returns.
+func (c *Conn) endPop(j *job, calls []command.Call, replies []command.Reply) {
+	call := &calls[j.calls[0]]
+	list, popped := c.poppedBy(j, calls, replies)
+	plain := !slices.ContainsFunc(popped, func(element []byte) bool { return c.t.IsJob(list, element) })
 	mayHaveDied := j.wasBusy && time.Since(c.readAt) >= rebootTime
 	resets := j.resets.Highest(popped)
-	mayBeClosing := !j.once && time.Since(c.resumedAt) < maxProbeTime
-	j.needsProbe = mayHaveDied || mayBeClosing || resets > 0
+	mayBeClosing := !j.once && c.hasJustResumed()
+	j.needsProbe = !plain && (mayHaveDied || mayBeClosing || resets > 0)
 	j.lastChance = resets >= delivery.MaxResets-1
 	j.resets = nil
 	c.t.mu.Lock()
@@ -156,12 +201,16 @@ func (c *Conn) endPop(j *job, call *command.Call, reply command.Reply) {
 		j.state = over
 		return
 	}
+	c.unrendered = append(c.unrendered, j)
+	if plain {
+		j.plain, j.prompt = true, time.Since(j.beganAt) < startTime
+		return
+	}
 	j.list = string(list)
 	j.celery = joblib.IsKombuPop(call.Spec.Name, popped[0])
 	j.rqStatus = rqStatusOf(call.DB, list, popped[0])
 	j.rqPlace = rqPlaceOf(call, popped[0])
 	j.byWorker = call.Spec.Name == "blpop" || isRQMove(call)
-	c.unrendered = append(c.unrendered, j)
 }
 
 // Answered looks at the replies to any commands. Pops still work when the memory or the disks are
@@ -177,7 +226,7 @@ func (c *Conn) Answered(calls []command.Call, replies []command.Reply) {
 	c.t.mu.Lock()
 	defer c.t.mu.Unlock()
 	for _, j := range c.jobs {
-		j.refused = true
+		j.refused = !j.plain
 	}
 }
 
@@ -211,8 +260,9 @@ func (c *Conn) Flushed() {
 
 // Next notes that the client asks for its next job.
 func (c *Conn) Next() {
-	if now := time.Now(); now.Sub(c.flushedAt) >= silenceTime {
-		c.resumedAt = now
+	c.askedAt = time.Now()
+	if c.askedAt.Sub(c.flushedAt) >= silenceTime {
+		c.resumedAt = c.askedAt
 	}
 	jobs := c.jobs[:c.answered]
 	if len(jobs) == 0 {
@@ -327,7 +377,7 @@ func (c *Conn) abandon(end End) {
 	}
 	c.t.mu.Unlock()
 	c.jobs, c.unrendered, c.answered = nil, nil, 0
-	if lastReset != nil {
+	if lastReset != nil && !lastReset.plain {
 		c.t.cfg.Log.Info("a client has reset its connection just after a pop, and may not have read the job", "queue", lastReset.list, "client", c.addr)
 	}
 }

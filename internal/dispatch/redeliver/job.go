@@ -46,13 +46,15 @@ const (
 	over                   // the record is deleted, or is left to return
 )
 
-// job is one delivery. Tracker.mu guards the fields from state on.
+// job is one delivery, of a job or of plain elements. Tracker.mu guards the fields from state on.
 type job struct {
 	pop  delivery.Pop
 	conn *Conn
 	once bool // The pop has a ticket; see once.go.
 
 	// The connection's goroutine owns these fields.
+	calls       []int           // The pops have these indexes in their batch.
+	beganAt     time.Time       // This attempt of the pops began then.
 	withListPop bool            // The poll runs in the transaction of that function.
 	asScript    bool            // The move runs as a scriptedMove.
 	resets      delivery.Resets // It has the counts of the pop's lists, until the pop has run.
@@ -62,6 +64,9 @@ type job struct {
 	byWorker    bool            // The pop was BLPOP or a move, as RQ's workers send.
 
 	state      state
+	sharers    []delivery.ID // of the further pops; see delivery.Pop.Shared
+	plain      bool          // No element is a job.
+	prompt     bool          // They are plain, and came too soon for a client to time out.
 	list       string
 	celery     bool
 	polledID   []byte        // It is nil unless a poller has taken the job.
@@ -84,6 +89,11 @@ type job struct {
 func (j *job) arrived() bool { return !j.arrivedAt.IsZero() }
 func (j *job) broken() bool  { return j.last.Reset || j.last.Closed }
 
+// appendIDs appends the ids under which the leader may have a record of the job.
+func (j *job) appendIDs(ids []delivery.ID) []delivery.ID {
+	return append(append(ids, j.pop.ID), j.sharers...)
+}
+
 // needsCommand reports whether only a command of the client confirms the job, not time or a close.
 func (j *job) needsCommand() bool { return j.once || j.polled() }
 
@@ -101,7 +111,7 @@ func (j *job) observe(p Progress, now time.Time) {
 	case p.Closed:
 	case p.Acked >= j.end:
 		j.arrivedAt = j.observedAt
-	case p.Acked != j.last.Acked, !p.Silent && (j.conn.slow || j.end-p.Acked <= maxUnreadBytes):
+	case p.Acked != j.last.Acked, !p.Silent && (j.plain || j.conn.slow || j.end-p.Acked <= maxUnreadBytes):
 		j.movedAt = now
 	}
 	p.Reset = p.Reset || j.last.Reset // a socket may report it only once
@@ -113,7 +123,7 @@ func (j *job) observe(p Progress, now time.Time) {
 		}
 	case j.polled():
 		j.observePolled()
-	case j.received() && j.followed:
+	case j.received() && (j.followed || j.prompt):
 		j.state = delivered
 	}
 }

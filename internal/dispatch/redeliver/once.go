@@ -21,20 +21,22 @@ func (t *Tracker) PopFor(call *command.Call, ticket receipt.Ticket) *delivery.Po
 	if !IsPop(call) || isRQMove(call) { // the SDK confirms no move
 		return nil
 	}
-	covered, others := t.match(call)
+	covered, exempt := t.match(call)
 	if !covered {
 		return nil
 	}
-	return &delivery.Pop{ID: delivery.TicketID(call.DB, ticket), Except: others}
+	return &delivery.Pop{ID: delivery.TicketID(call.DB, ticket), Except: exempt}
 }
 
 // RunOnce passes calls to run, and renews the deliveries that they have from PopFor.
 func (c *Conn) RunOnce(calls []command.Call, run func() []command.Reply) (replies []command.Reply) {
-	jobs := map[int]*job{}
+	var jobs []*job
 	for i := range calls {
 		if pop := delivery.Attached(&calls[i]); pop != nil {
-			jobs[i] = &job{pop: *pop, conn: c, once: true, reportedAt: time.Now()}
-			c.t.add(jobs[i])
+			j := c.newJob(i)
+			j.pop, j.once = *pop, true
+			c.t.add(j)
+			jobs = append(jobs, j)
 		}
 	}
 	if len(jobs) == 0 {
@@ -42,12 +44,8 @@ func (c *Conn) RunOnce(calls []command.Call, run func() []command.Reply) (replie
 	}
 	defer func() { // also after a panic, or the jobs would be renewed for ever
 		c.endCarrying(nil, false)
-		for i, j := range jobs {
-			reply := command.Nil()
-			if i < len(replies) {
-				reply = replies[i]
-			}
-			c.endPop(j, &calls[i], reply)
+		for _, j := range jobs {
+			c.endPop(j, calls, replies)
 		}
 	}()
 	return run()

@@ -13,20 +13,20 @@ import (
 	"github.com/raftcask/raftcask/internal/data/joblib"
 )
 
-// The limits of --redeliver. Each pop is matched against all patterns.
+// The limits of --redeliver and --at-most-once. Each pop is matched against all patterns.
 const (
 	MaxPatterns     = 64
 	MaxPatternBytes = 256
 )
 
-// Patterns says which lists are job queues, in any database. The zero value matches none.
+// Patterns names keys, in any database. The zero value matches none.
 type Patterns struct {
 	texts []string   // sorted
 	globs *sync.Pool // of *[]*glob.Pattern, which only one goroutine may use at a time
 }
 
 // ParsePatterns reads patterns in the syntax of KEYS, separated by commas. It refuses what KEYS
-// would take literally although it is probably a mistake, because nothing would be protected.
+// would take literally although it is probably a mistake, because no key would match.
 func ParsePatterns(text string) (p Patterns, err error) {
 	for part := range strings.SplitSeq(text, ",") {
 		if part = strings.TrimSpace(part); part != "" {
@@ -97,7 +97,7 @@ func cutEscape(text string) (piece string, length int) {
 
 func checkPattern(pattern string) error {
 	if strings.HasPrefix(pattern, "--") || slices.Contains([]string{"true", "false", "yes", "no", "on", "off"}, strings.ToLower(pattern)) {
-		return errors.New("but needs the names of lists, such as queue:*")
+		return errors.New("but needs the names of keys, such as queue:*")
 	}
 	escaped, inClass, braces := false, false, 0
 	for _, c := range strings.ReplaceAll(pattern, joblib.PrioritySeparator, "??") { // YAML decodes its escapes
@@ -129,7 +129,7 @@ func checkPattern(pattern string) error {
 	return nil
 }
 
-// Match reports whether a list is a job queue. The lists for Celery's priorities go with theirs.
+// Match reports whether a pattern names a key. The lists for Celery's priorities go with theirs.
 func (p Patterns) Match(key []byte) bool {
 	if p.Empty() {
 		return false
@@ -144,18 +144,6 @@ func (p Patterns) Match(key []byte) bool {
 	}
 	queue, priority := joblib.CutPriority(key)
 	return priority != nil && matches(queue)
-}
-
-// mayMatchBelow returns false if certainly no key with a prefix matches.
-func (p Patterns) mayMatchBelow(prefix []byte) bool {
-	return slices.ContainsFunc(p.texts, func(text string) bool {
-		plain := strings.IndexAny(text, `*?[\`)
-		if plain < 0 {
-			return strings.HasPrefix(text, string(prefix))
-		}
-		n := min(plain, len(prefix))
-		return text[:n] == string(prefix[:n])
-	})
 }
 
 // Empty reports whether there are no patterns.

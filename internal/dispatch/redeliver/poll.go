@@ -19,12 +19,11 @@ import (
 	"github.com/raftcask/raftcask/internal/data/joblib"
 )
 
-// isPoll reports whether a call may take a scheduled job of a protected queue.
-func (t *Tracker) isPoll(call *command.Call) bool {
+// isPoll reports whether a call may take a scheduled job.
+func isPoll(call *command.Call) bool {
 	switch call.Spec.Name {
 	case "eval", "evalsha", "fcall":
-		set := joblib.PolledSet(call.Args)
-		return set != nil && !call.IsOnce() && t.cfg.Patterns.mayMatchBelow(joblib.QueuePrefix(set))
+		return joblib.PolledSet(call.Args) != nil && !call.IsOnce()
 	}
 	return false
 }
@@ -59,7 +58,7 @@ func (c *Conn) endPoll(j *job, poll *command.Call, reply command.Reply) command.
 	if kept.Kind() == command.KindBulk {
 		scheduled, isJob = joblib.ParseScheduled(joblib.PolledSet(poll.Args), kept.Bytes())
 	}
-	protected := isJob && taken && c.t.cfg.Patterns.Match(scheduled.Queue)
+	protected := isJob && taken && c.t.protects(scheduled.Queue)
 	// In the transaction, a pop of a list by the client's own script leaves a record too.
 	mayHaveRecord := isJob || j.withListPop && !reply.IsErr() && reply.Kind() != command.KindNil
 

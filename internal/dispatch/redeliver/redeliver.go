@@ -1,4 +1,4 @@
-// Package redeliver makes the plain pops of lists at-least-once (--redeliver).
+// Package redeliver makes the plain pops of lists and sorted sets at-least-once.
 //
 //	conn := tracker.NewConn(progress)
 //	replies := conn.Run(calls, backend) // each pop keeps its elements in a hidden record
@@ -10,7 +10,13 @@
 // detecting: a dead node, a broken connection, an unknown outcome and a restored backup all leave a
 // record that grows old.
 //
-// A node confirms when the client's kernel has acknowledged the reply, and one of these holds:
+// A popped element is a job if package joblib recognizes it, or if --redeliver names its key. Any
+// other one is plain. It may be the token of a semaphore, which must not return once a client has it.
+// So a node confirms a plain element as soon as the client's kernel has acknowledged the reply, and
+// never probes for it. Neither a reset after the reply nor a half-close makes it return, unless the
+// client may have timed out. The leader drops a token that was given back (delivery.Tokens).
+//
+// A node confirms a job when the reply is acknowledged, and one of these holds:
 //
 //   - The client asks for its next job. Any other command is too early: RQ reads the job on the
 //     same connection, and drops it if that fails.
@@ -19,8 +25,8 @@
 //
 // The last two need more care with Celery (celery.go) and RQ (rq.go), and after a refused write
 // (Conn.Answered). None holds for a client that was gone before the reply (absent.go). Scheduled
-// jobs have their own rules (poll.go), and so have those of the Go SDK (once.go). Package joblib
-// recognizes the libraries. rq_upgrade.go makes up for what a leader of release 0.11 does not do.
+// jobs have their own rules (poll.go), and so have those of the Go SDK (once.go). rq_upgrade.go
+// makes up for what a leader of release 0.11 does not do.
 //
 // A confirmation travels with the connection's next pop. Otherwise it goes into the node's next
 // report, which overtakes other writes as the renewal of a lease does.
@@ -56,10 +62,12 @@ type Runner func(ctx context.Context, calls []command.Call) []command.Reply
 
 // Config has what a Tracker needs of its node.
 type Config struct {
-	Patterns Patterns
-	Try      Runner                           // does not wait for a leader
-	Peek     func(command.Call) command.Reply // reads this node's own data
-	Log      *slog.Logger
+	Patterns   Patterns                         // the keys whose elements are jobs, whatever they look like
+	AtMostOnce Patterns                         // the keys whose elements never return
+	Level      func() int                       // the feature level of this node's data
+	Try        Runner                           // does not wait for a leader
+	Peek       func(command.Call) command.Reply // reads this node's own data
+	Log        *slog.Logger
 }
 
 // Tracker knows the open deliveries of one node.
@@ -68,6 +76,7 @@ type Tracker struct {
 	random   [6]byte
 	work     wait.Signal
 	draining atomic.Bool
+	shares   atomic.Bool // see mayShare
 	// leadersKeepPolls has the value of SetLeadersKeepPolls.
 	leadersKeepPolls atomic.Bool
 	// leadersKnowRQ has the value of SetLeadersKnowRQ.
@@ -88,68 +97,6 @@ func New(cfg Config) *Tracker {
 	t := &Tracker{cfg: cfg, work: wait.NewSignal(), counter: uint64(time.Now().UnixMicro())}
 	_, _ = rand.Read(t.random[:]) // never fails
 	return t
-}
-
-// IsPop reports whether a call takes elements from a list, and has no receipt that would keep them.
-// Of all moves, only that of RQ 2 counts.
-func IsPop(call *command.Call) bool {
-	switch call.Spec.Name {
-	case "lpop", "rpop", "lmpop", "blpop", "brpop", "blmpop":
-		return !call.IsOnce()
-	}
-	return isRQMove(call) && !call.IsOnce()
-}
-
-// namesList reports whether the reply to a pop is a pair of the list and its elements.
-func namesList(call *command.Call) bool {
-	switch call.Spec.Name {
-	case "lpop", "rpop", "lmove", "blmove":
-		return false
-	}
-	return true
-}
-
-// Popped returns the list from which a pop has taken elements, and these elements.
-func Popped(call *command.Call, reply command.Reply) (list []byte, elements [][]byte) {
-	list = call.Args[1]
-	if namesList(call) {
-		pair := reply.Elems()
-		if len(pair) != 2 {
-			return nil, nil
-		}
-		list, reply = pair[0].Bytes(), pair[1]
-	}
-	if reply.Kind() == command.KindBulk {
-		return list, [][]byte{reply.Bytes()}
-	}
-	for element := range reply.All() {
-		elements = append(elements, element.Bytes())
-	}
-	return list, elements
-}
-
-// Covers reports whether a call is a pop that names a matching list, or a poll for one.
-func (t *Tracker) Covers(call command.Call) bool {
-	covered, _ := t.match(&call)
-	return covered
-}
-
-// match is Covers, and also returns the pop's other lists.
-func (t *Tracker) match(call *command.Call) (covered bool, others [][]byte) {
-	if !IsPop(call) {
-		return t.isPoll(call), nil
-	}
-	if isRQMove(call) {
-		return t.cfg.Patterns.Match(call.Args[1]), nil
-	}
-	for i := range call.Spec.KeysOf(call.Args) {
-		if t.cfg.Patterns.Match(call.Args[i]) {
-			covered = true
-		} else {
-			others = append(others, call.Args[i])
-		}
-	}
-	return covered, others
 }
 
 // Run confirms and renews deliveries until ctx ends. It sleeps while there are none.
@@ -221,23 +168,27 @@ func (t *Tracker) beginReport() (confirmed, renewed []*job) {
 
 func (t *Tracker) report(ctx context.Context, confirmed, renewed []*job) {
 	var calls []command.Call
-	byForm := map[string][]*job{}
+	var renewals []delivery.ID
+	byForm := map[string][]delivery.ID{}
 	t.mu.Lock()
 	for _, j := range confirmed {
 		form := delivery.Report
-		if j.state == reset {
+		if j.state == reset && !j.prompt {
 			form = delivery.Reset
 		}
-		byForm[form] = append(byForm[form], j)
+		byForm[form] = j.appendIDs(byForm[form])
+	}
+	for _, j := range renewed {
+		renewals = j.appendIDs(renewals)
 	}
 	t.mu.Unlock()
-	for form, jobs := range byForm {
-		for some := range slices.Chunk(jobs, maxIDs) {
-			calls = append(calls, newCall(form, joinIDs(some), nil))
+	for form, ids := range byForm {
+		for some := range slices.Chunk(ids, maxIDs) {
+			calls = append(calls, newCall(form, delivery.JoinIDs(some...), nil))
 		}
 	}
-	for some := range slices.Chunk(renewed, maxIDs) {
-		calls = append(calls, newCall(delivery.Report, nil, joinIDs(some)))
+	for some := range slices.Chunk(renewals, maxIDs) {
+		calls = append(calls, newCall(delivery.Report, nil, delivery.JoinIDs(some...)))
 	}
 	for len(calls) > 0 {
 		replies := t.cfg.Try(ctx, calls)
@@ -259,13 +210,6 @@ func (t *Tracker) report(ctx context.Context, confirmed, renewed []*job) {
 			j.reportedAt = time.Time{}
 		}
 	}
-}
-
-func joinIDs(jobs []*job) (joined []byte) {
-	for _, j := range jobs {
-		joined = append(joined, j.pop.ID[:]...)
-	}
-	return joined
 }
 
 // peek lets read look at this node's own data, with its hidden keys.

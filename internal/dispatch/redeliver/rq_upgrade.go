@@ -54,7 +54,7 @@ const tracesAge = returnTime - 1500*time.Millisecond
 // assistOldLeader is the sweep of a follower. It removes the traces of the jobs that are about to
 // return.
 func (s *Sweeper) assistOldLeader(ctx context.Context) {
-	if s.Tracker == nil || s.Tracker.leadersKnowRQ.Load() {
+	if s.Tracker.leadersKnowRQ.Load() {
 		s.records = nil
 		return
 	}

@@ -26,7 +26,7 @@ const (
 	walkKeys = 2000
 )
 
-// Sweeper pushes back what nobody has confirmed. Every node runs one, whatever its patterns are.
+// Sweeper pushes back what nobody has confirmed. Every node runs one.
 //
 // The age of a record counts sweeps, not time, and begins again with each renewal and each leader.
 // So a freeze, an election, slow disks and overload leave a living node the time to renew.
@@ -34,7 +34,7 @@ type Sweeper struct {
 	Term    func() uint64 // 0 unless this node leads at feature level 7
 	Store   func() Store
 	Try     Runner
-	Tracker *Tracker // nil without --redeliver
+	Tracker *Tracker
 	Log     *slog.Logger
 
 	counts

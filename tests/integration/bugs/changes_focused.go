@@ -66,6 +66,6 @@ var focusedChanges = []change{
 	}},
 	// RQ marks a job as failed that has returned and finished.
 	{"rq-keeps-its-traces", simulation, `delivery ends`, edits{
-		{"command/list_delivery.go", `removeRQTraces(tx, record.List, element)`, `_ = element`},
+		{"command/list_delivery_return.go", `removeRQTraces(tx, record.List, element)`, `_ = element`},
 	}},
 }
