@@ -27,7 +27,7 @@ const (
 )
 
 func aboutIdleWorkers(o options) string {
-	return fmt.Sprintf("- %d idle workers wait in `BRPOP` at the leader, on a list that `--redeliver` covers unless the cluster is bare. "+
+	return fmt.Sprintf("- %d idle workers wait in `BRPOP` at the leader. "+
 		"Jobs arrive at random for %v, %d a second. The time counts from sending `LPUSH` until a worker has the job. "+
 		"Commits are its median, divided by that of a lone SET every %v in the same round.\n",
 		idleWorkers, idleRounds*o.round, jobsPerSecond, smallSetInterval)

@@ -17,7 +17,7 @@ import (
 const (
 	keyPrefix    = "key:"
 	scriptPrefix = "q:"
-	queuePrefix  = "queue:" // --redeliver covers these lists
+	queuePrefix  = "queue:"
 )
 
 // The names of the systems that are treated specially.
@@ -96,7 +96,7 @@ func (s system) aboutSecurity() string {
 	case !s.setup.Secured:
 		return "No TLS and no login"
 	case s.setup.System == testbed.Raftcask:
-		return "It follows the production checklist: a secret, TLS, a restricted user, Sentinel ports and `--redeliver`"
+		return "It follows the production checklist: a secret, TLS, a restricted user and Sentinel ports"
 	case s.setup.System == testbed.Etcd:
 		return "TLS for clients and peers, a port for gRPC alone, and a restricted user. All clients share one token, so no figure includes bcrypt"
 	}

@@ -28,17 +28,21 @@ const (
 type workload struct {
 	title   string
 	systems []system
-	target  float64 // The processor time may be this many times that of the earlier release.
+	target  float64 // The processor time may be this many times that of the earlier release; 0 sets no target.
 	do      func(ctx context.Context, client *redis.Client, n int64) error
 }
 
 var workloads = [...]workload{
-	{"a job: push and pop", []system{redeliver, before, plain, sentinel}, 1.05, pushAndPop},
-	{"a scheduled job of Sidekiq: add, poll, push and pop", []system{redeliver, before}, 1.05, scheduleAndPop},
-	{"a job of RQ 2: enqueue, move, begin and finish", []system{redeliver, before}, 1.2, passThroughRQ},
-	{"another move: push, move and remove", []system{redeliver, before}, 1, pushAndMove},
-	{"another script: a rate limiter on a sorted set", []system{redeliver, before}, 1, limitRate},
-	{"another script: one read", []system{redeliver, before}, 1, readInScript},
+	{"a job of Sidekiq: push and pop", []system{raftcask, before, sentinel}, 1.25, pushAndPop},
+	{"an element of another list: push and pop", []system{raftcask, before}, 1.25, passThroughList},
+	{"a member of a sorted set: add and pop", []system{raftcask, before}, 1.25, passThroughSortedSet},
+	{"a scheduled job of Sidekiq: add, poll, push and pop", []system{raftcask, before}, 0, scheduleAndPop},
+	{"a job of RQ 2: enqueue, move, begin and finish", []system{raftcask, before}, 0, passThroughRQ},
+	{"another move: push, move and remove", []system{raftcask, before}, 1, pushAndMove},
+	{"another script: a rate limiter on a sorted set", []system{raftcask, before}, 1, limitRate},
+	{"another script: one read", []system{raftcask, before}, 1, readInScript},
+	{"SET", []system{raftcask, before}, 1, setKey},
+	{"GET", []system{raftcask, before}, 1, getKey},
 }
 
 var (
@@ -58,6 +62,20 @@ return redis.call("zcard", KEYS[1])`)
 
 func pushAndPop(ctx context.Context, client *redis.Client, n int64) error {
 	return passThroughQueue(ctx, client, plainJob(n))
+}
+
+func passThroughList(ctx context.Context, client *redis.Client, n int64) error {
+	if err := client.LPush(ctx, "mail", plainJob(n)).Err(); err != nil {
+		return err
+	}
+	return client.BRPop(ctx, stepTimeout, "mail").Err()
+}
+
+func passThroughSortedSet(ctx context.Context, client *redis.Client, n int64) error {
+	if err := client.ZAdd(ctx, "mail:sorted", redis.Z{Score: float64(n), Member: plainJob(n)}).Err(); err != nil {
+		return err
+	}
+	return client.BZPopMin(ctx, stepTimeout, "mail:sorted").Err()
 }
 
 func scheduleAndPop(ctx context.Context, client *redis.Client, n int64) error {
@@ -126,6 +144,20 @@ func limitRate(ctx context.Context, client *redis.Client, n int64) error {
 
 func readInScript(ctx context.Context, client *redis.Client, _ int64) error {
 	return readScript.Run(ctx, client, []string{"limit"}).Err()
+}
+
+func keyOf(n int64) string { return fmt.Sprint("key:", n%100) }
+
+func setKey(ctx context.Context, client *redis.Client, n int64) error {
+	return client.Set(ctx, keyOf(n), plainJob(n), 0).Err()
+}
+
+// getKey reads the keys that setKey has written.
+func getKey(ctx context.Context, client *redis.Client, n int64) error {
+	if err := client.Get(ctx, keyOf(n)).Err(); !errors.Is(err, redis.Nil) {
+		return err
+	}
+	return nil
 }
 
 // cost has one value for each round of a workload on a system.

@@ -12,14 +12,14 @@
 //	return                how many jobs return after a kill, and when (plain.go)
 //	SYSTEM/ROUTE/FAULT    the real libraries (drill.go); these parts need root
 //
-// SYSTEM is redeliver, plain or redis. ROUTE is sentinels, or for redeliver also haproxy. FAULT is
-// kill, timeout, freeze, cut, restart or deploy. cost runs alone. The other parts mostly wait, and
-// run side by side.
+// SYSTEM is raftcask or redis. ROUTE is sentinels, or for raftcask also haproxy. FAULT is kill,
+// timeout, freeze, cut, restart or deploy. cost runs alone. The other parts mostly wait, and run
+// side by side. No node has a setting about jobs.
 //
 // The result is written to bench/results/queues.md, also after Ctrl-C. That page has one half for
 // cost and one for the other parts, and a run replaces only a half that it measures. A part that
-// breaks is named there and keeps its logs. So does a part in which a failure of the store loses a
-// job, gives it a wrong outcome or hangs a caller, despite --redeliver.
+// breaks is named there and keeps its logs. So does a part in which a failure of raftcask loses a
+// job, gives it a wrong outcome or hangs a caller.
 package main
 
 import (
@@ -47,12 +47,11 @@ const stepTimeout = 2 * time.Minute
 type system struct{ name, title string }
 
 var (
-	redeliver = system{"redeliver", "with `--redeliver`"}
-	plain     = system{"plain", "without it"}
-	before    = system{"before", "earlier release"}
-	sentinel  = system{"redis", "Redis"}
+	raftcask = system{"raftcask", "raftcask"}
+	before   = system{"before", "earlier release"}
+	sentinel = system{"redis", "Redis"}
 
-	drillSystems = []system{redeliver, plain, sentinel}
+	drillSystems = []system{raftcask, sentinel}
 )
 
 type options struct {
@@ -71,10 +70,10 @@ func main() {
 func parse(args []string, stderr io.Writer) (*options, error) {
 	o := new(options)
 	f := o.Flags("queues", "5 GiB", stderr)
-	f.StringVar(&o.before, "before", "../bin/raftcask-0.11", "the earlier release, for the part cost")
-	f.TextVar(&o.only, "only", regexp.MustCompile(""), "a `regexp` for the parts: cost, return, or such as redeliver/haproxy/kill")
-	f.IntVar(&o.failures, "failures", 5, "failures in each part with --redeliver")
-	f.IntVar(&o.otherFailures, "other-failures", 2, "failures in each part without --redeliver, or with Redis")
+	f.StringVar(&o.before, "before", "../bin/raftcask-0.12", "the earlier release, for the part cost")
+	f.TextVar(&o.only, "only", regexp.MustCompile(""), "a `regexp` for the parts: cost, return, or such as raftcask/haproxy/kill")
+	f.IntVar(&o.failures, "failures", 5, "failures in each part with raftcask")
+	f.IntVar(&o.otherFailures, "other-failures", 2, "failures in each part with Redis")
 	f.IntVar(&o.deploys, "deploys", 6, "deploys in each part that has them")
 	f.IntVar(&o.rounds, "rounds", 14, "rounds of the part cost on each set of clusters")
 	f.IntVar(&o.parallel, "parallel", 3, "how many parts run side by side")
@@ -98,12 +97,9 @@ func parse(args []string, stderr io.Writer) (*options, error) {
 func (o *options) cells() (cells []*cell) {
 	for _, f := range slices.Concat(storeFaults, []fault{deploy}) {
 		cells = append(cells,
-			&cell{system: redeliver, route: viaSentinels, fault: f},
-			&cell{system: redeliver, route: viaHAProxy, fault: f})
-		if f != deploy {
-			cells = append(cells, &cell{system: plain, route: viaSentinels, fault: f})
-		}
-		cells = append(cells, &cell{system: sentinel, route: viaSentinels, fault: f})
+			&cell{system: raftcask, route: viaSentinels, fault: f},
+			&cell{system: raftcask, route: viaHAProxy, fault: f},
+			&cell{system: sentinel, route: viaSentinels, fault: f})
 	}
 	return slices.DeleteFunc(cells, func(c *cell) bool { return !o.only.MatchString(c.name()) })
 }
@@ -115,7 +111,7 @@ func (o *options) strikes(c *cell) int {
 	switch {
 	case c.fault == deploy:
 		return o.deploys
-	case c.system == redeliver:
+	case c.system == raftcask:
 		return o.failures
 	}
 	return o.otherFailures
@@ -176,10 +172,9 @@ func (r *report) runPart(ctx context.Context, name string, stdout io.Writer, wor
 	}
 }
 
-// brokenPromise names the lost jobs, wrong outcomes and hung callers in failures of the store,
-// despite --redeliver.
+// brokenPromise names the lost jobs, wrong outcomes and hung callers in failures of raftcask.
 func (c *cell) brokenPromise() (err error) {
-	if c.system != redeliver || c.fault == deploy {
+	if c.system != raftcask || c.fault == deploy {
 		return nil
 	}
 	for i, count := range c.counts {

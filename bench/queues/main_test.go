@@ -44,10 +44,10 @@ func TestBrokenPartLeavesTheOtherResults(t *testing.T) {
 	}
 	r := &report{options: o, cells: o.cells()}
 	r.cells[0].counts[0] = count{twice: 600, pauses: make([]time.Duration, 50)}
-	r.runPart(t.Context(), r.cells[1].name(), io.Discard, func(string) error { return errors.New("no master") })
-	r.cells[2].counts[0] = count{twice: 1, pauses: make([]time.Duration, 2)}
+	r.runPart(t.Context(), "raftcask/sentinels/kill", io.Discard, func(string) error { return errors.New("no master") })
+	r.cells[1].counts[0] = count{twice: 1, pauses: make([]time.Duration, 2)}
 	for _, want := range []string{
-		"**Failed:** plain/sentinels/kill: no master",
+		"**Failed:** raftcask/sentinels/kill: no master",
 		"| **0 / 0 / 0** in 50 failures | 0 in 50: met |",
 		"| **1.20** | 1: missed |",
 		"| Sidekiq | kill -9 | ran twice | 0.50 | 12.00 |",
@@ -67,7 +67,7 @@ func TestDeploysAreCountedApartFromFailuresOfTheStore(t *testing.T) {
 	kills, deploys := r.cells[0], r.cells[1]
 	deploys.counts[2] = count{jobs: 90, lost: []string{"busy1"}, pauses: make([]time.Duration, 10)}
 	kills.counts[2] = count{pauses: make([]time.Duration, 45)}
-	for _, want := range []string{"| **0 / 0 / 0** in 45 failures | 0 in 50: too few failures |", "| RQ | HAProxy | with `--redeliver` | 10 | 90 | **1** |"} {
+	for _, want := range []string{"| **0 / 0 / 0** in 45 failures | 0 in 50: too few failures |", "| RQ | HAProxy | raftcask | 10 | 90 | **1** |"} {
 		if text := r.markdown(""); !strings.Contains(text, want) {
 			t.Errorf("%q is not in\n%s", want, text)
 		}

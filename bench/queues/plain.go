@@ -26,8 +26,8 @@ const (
 // startPlain starts a system on loopback, and waits until it can hold lists.
 func startPlain(ctx context.Context, o *options, s system, dir string, port int) (*testbed.Cluster, error) {
 	setup := testbed.Options{
-		Bin: o.Bin, Dir: filepath.Join(dir, s.name), Port: port, WithoutRedelivery: s == plain,
-		Secured: true, Prefixes: []string{"queue:", "schedule", "limit", "rq:"},
+		Bin: o.Bin, Dir: filepath.Join(dir, s.name), Port: port,
+		Secured: true, Prefixes: []string{"queue:", "schedule", "limit", "rq:", "mail", "key:"},
 	}
 	switch s {
 	case before:
@@ -84,7 +84,7 @@ type returns struct {
 }
 
 func measureReturns(ctx context.Context, o *options, dir string) (r returns, err error) {
-	c, err := startPlain(ctx, o, redeliver, dir, o.port)
+	c, err := startPlain(ctx, o, raftcask, dir, o.port)
 	if err != nil {
 		return r, err
 	}

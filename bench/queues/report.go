@@ -14,7 +14,6 @@ import (
 	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/bench/internal/program"
 	"github.com/raftcask/raftcask/internal/rig"
-	"github.com/raftcask/raftcask/internal/rig/checklist"
 )
 
 // report collects the results. Each part writes only its own.
@@ -37,9 +36,9 @@ func newReport(ctx context.Context, o *options) *report {
 		}
 	}
 	r := &report{options: o, cells: o.cells()}
-	r.head = fmt.Sprintf("%v\n- `%s` as the [checklist](../../docs/production.md) says: TLS, restricted users, and `--redeliver '%s'`.\n"+
+	r.head = fmt.Sprintf("%v\n- `%s` as the [checklist](../../docs/production.md) says: TLS, restricted users, and no setting about jobs.\n"+
 		"- `%s`, with TLS, the same users, two replicas and `appendfsync everysec`.\n",
-		m, machine.Output(ctx, o.Bin, "version"), checklist.Redeliver, outputIn13(ctx, "redis-server --version"))
+		m, machine.Output(ctx, o.Bin, "version"), outputIn13(ctx, "redis-server --version"))
 	r.beforeVersion = machine.Output(ctx, o.before, "version")
 	for _, l := range libraries {
 		r.versions += fmt.Sprintf("- %s %s. Connections that pop: %d. Backlog before a failure: %d jobs. Otherwise one job every %v.\n",
@@ -118,9 +117,9 @@ func (r *report) throughSentinels(library int, s system, f fault) count {
 }
 
 func (r *report) writeTargets(w io.Writer) {
-	fmt.Fprint(w, "\n| with `--redeliver` | measured | target |\n|---|---:|---|\n")
+	fmt.Fprint(w, "\n| raftcask | measured | target |\n|---|---:|---|\n")
 	for i, l := range libraries {
-		if c := r.total(i, redeliver, storeFaults...); len(c.pauses) > 0 {
+		if c := r.total(i, raftcask, storeFaults...); len(c.pauses) > 0 {
 			faults := len(c.lost) + len(c.wrong) + len(c.hung)
 			verdict := program.Verdict(faults == 0)
 			if faults == 0 && len(c.pauses) < 50 {
@@ -138,7 +137,7 @@ func (r *report) writeTargets(w io.Writer) {
 	}
 	repeats("plain clients", r.returns.twice, plainClients, r.returns.kills)
 	for i, l := range libraries {
-		c := r.throughSentinels(i, redeliver, kill)
+		c := r.throughSentinels(i, raftcask, kill)
 		repeats(l.name+" with its own retries", c.twice, l.connections, len(c.pauses))
 	}
 	if delays := r.returns.delays; len(delays) > 0 {
@@ -199,7 +198,7 @@ func (r *report) writeRedisWins(w io.Writer) {
 	var rows string
 	for i, l := range libraries {
 		for _, f := range storeFaults {
-			ours, theirs := r.throughSentinels(i, redeliver, f), r.throughSentinels(i, sentinel, f)
+			ours, theirs := r.throughSentinels(i, raftcask, f), r.throughSentinels(i, sentinel, f)
 			if len(ours.pauses) == 0 || len(theirs.pauses) == 0 {
 				continue
 			}
@@ -223,7 +222,7 @@ func (r *report) writeRedisWins(w io.Writer) {
 		}
 	}
 	if rows != "" {
-		fmt.Fprint(w, "\n### Where Redis does better\n\n| library | fault, through Sentinels | for each failure | Redis | with `--redeliver` |\n|---|---|---|---:|---:|\n", rows)
+		fmt.Fprint(w, "\n### Where Redis does better\n\n| library | fault, through Sentinels | for each failure | Redis | raftcask |\n|---|---|---|---:|---:|\n", rows)
 	}
 }
 
@@ -256,7 +255,7 @@ const costMethod = `
 A ratio is the median of the ratios of the rounds, with its 95 %% confidence interval. A target inside that interval is *within the noise*.
 Redis answers before it syncs or replicates. Rates depend on the machine's other load far more than processor times do.
 
-| work | system | a second | processor time of three servers, µs | with ` + "`--redeliver`" + `, × that time | target |
+| work | system | a second | processor time of three servers, µs | raftcask, × that time | target |
 |---|---|---:|---:|---:|---|
 `
 
@@ -269,13 +268,13 @@ func (r *report) costHalf() string {
 	}
 	fmt.Fprintf(w, costMethod, plainClients, jobBytes, r.rounds*generations, roundLength, generations)
 	for _, work := range workloads {
-		ours := r.costs[costKey{work.title, redeliver}]
-		fmt.Fprintf(w, "| %s | %s | %.0f | %.0f | | |\n", work.title, redeliver.title, median(ours.rates), median(ours.micros))
+		ours := r.costs[costKey{work.title, raftcask}]
+		fmt.Fprintf(w, "| %s | %s | %.0f | %.0f | | |\n", work.title, raftcask.title, median(ours.rates), median(ours.micros))
 		for _, s := range work.systems[1:] {
 			theirs := r.costs[costKey{work.title, s}]
 			times := ratioOf(ours.micros, theirs.micros)
 			var target string
-			if s == before {
+			if s == before && work.target > 0 {
 				target = fmt.Sprintf("%.2f: %s", work.target, times.verdict(work.target))
 			}
 			fmt.Fprintf(w, "| | %s | %.0f | %.0f | **%.2f** (%.2f to %.2f) | %s |\n",

@@ -16,7 +16,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/raftcask/raftcask/bench/internal/netns"
-	"github.com/raftcask/raftcask/bench/internal/testbed"
 	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/internal/rig/checklist"
 )
@@ -174,9 +173,6 @@ func (s *store) startNode(h host) (err error) {
 			"--resp-addr", h.IP(), "--http-addr", h.IP(), "--peer-addr", h.IP(), "--gossip-addr", h.IP(),
 			"--join", "10.0.0.1,10.0.0.2,10.0.0.3", "--bootstrap-expect", "3",
 		}, s.files.Flags(h.Addr("26379")))
-	}
-	if s.system == plain {
-		args = testbed.DropRedelivery(args)
 	}
 	cmd := s.network.Command(h, args...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // it may be frozen

@@ -67,8 +67,6 @@ type Options struct {
 	// with one of Prefixes.
 	Secured  bool
 	Prefixes []string
-	// WithoutRedelivery leaves --redeliver out of the flags of a secured cluster.
-	WithoutRedelivery bool
 
 	// Link slows down the traffic between the nodes. Cuttable routes it through a proxy instead, so
 	// that CutOff works. Set at most one of the two.

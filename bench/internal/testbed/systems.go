@@ -78,9 +78,6 @@ func (c *Cluster) raftcaskArgs(n *Node) []string {
 	if c.security != nil {
 		args = append(args, c.security.files.Flags(n.SentinelAddr)...)
 	}
-	if c.options.WithoutRedelivery {
-		args = DropRedelivery(args)
-	}
 	var others []string
 	for _, other := range c.Nodes {
 		if other != n {
@@ -94,11 +91,6 @@ func (c *Cluster) raftcaskArgs(n *Node) []string {
 		args = append(args, "--bootstrap-expect", strconv.Itoa(len(c.Nodes)))
 	}
 	return args
-}
-
-// DropRedelivery removes the checklist's --redeliver from args. A later flag would only add to it.
-func DropRedelivery(args []string) []string {
-	return slices.DeleteFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "--redeliver=") })
 }
 
 func (c *Cluster) etcdArgs(n *Node) []string {

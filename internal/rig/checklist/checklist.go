@@ -1,5 +1,5 @@
 // Package checklist defines the cluster that docs/production.md recommends, for all tests and
-// benchmarks. It has a secret, a password, a restricted user, TLS, Sentinel ports and redelivery.
+// benchmarks. It has a secret, a password, a restricted user, TLS and Sentinel ports.
 //
 //	files, err := checklist.Write(dir)
 //	args = append(args, files.Flags(sentinelAddr)...) // of each node
@@ -81,18 +81,21 @@ func Write(dir string, hosts ...string) (*Files, error) {
 	return f, nil
 }
 
-// Flags returns the arguments of "raftcask serve" for one node, each as --name=value. Redelivery
-// also covers any further patterns.
+// Flags returns the arguments of "raftcask serve" for one node, each as --name=value. Any patterns of
+// queues go to --redeliver.
 func (f *Files) Flags(sentinelAddr string, queues ...string) []string {
-	return []string{
+	flags := []string{
 		"--secret-file=" + f.Secret,
 		"--password-file=" + f.AdminPassword,
 		"--tls-cert=" + f.Cert,
 		"--tls-key=" + f.Key,
 		"--redis-mode=sentinel",
 		"--sentinel-addr=" + sentinelAddr,
-		"--redeliver=" + strings.Join(append([]string{Redeliver}, queues...), ","),
 	}
+	if len(queues) > 0 {
+		flags = append(flags, "--redeliver="+strings.Join(queues, ","))
+	}
+	return flags
 }
 
 // TLS returns a new configuration for a client of any node.

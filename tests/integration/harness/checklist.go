@@ -11,7 +11,7 @@ import (
 // stands for a bare cluster, whose clients need neither TLS nor a login.
 type Checklist struct {
 	*checklist.Files
-	Queues []string // patterns for --redeliver, in addition to those of the manual
+	Queues []string // patterns for --redeliver
 }
 
 // StartChecklistCluster is StartCluster for the cluster of the production checklist. The user of
