@@ -30,6 +30,11 @@ var timeouts = []time.Duration{
 // settings returns the code that connects a library.
 func (r route) settings(l library) (string, error) {
 	code, err := printed("queues.md", "(?s)\n### "+l.name+" .*?```\\w+\n(.*?)```")
+	if err == nil && l.name == "Celery" {
+		var chords string
+		chords, err = printed("queues.md", "(?s)\n#### If you use chords\n.*?```python\n(.*?)```")
+		code += chords
+	}
 	if err != nil || r == viaSentinels {
 		return code, err
 	}

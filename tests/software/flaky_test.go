@@ -20,7 +20,7 @@ func TestJobsEndRightWhicheverCommandBreaks(t *testing.T) {
 	f := &fleet{t: t}
 	f.own, _ = c.findRoles()
 	for _, p := range queuePrograms[1:] {
-		path := printedSettings(t, "queues.md", p.name, c.addrs)
+		path := p.wholeSettings(t, c.addrs)
 		printed, err := os.ReadFile(path)
 		settings, worker, isWorker := strings.Cut(string(printed), "if __name__")
 		if isWorker {

@@ -2,10 +2,8 @@ package software
 
 import (
 	"context"
-	"errors"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"syscall"
 	"testing"
@@ -68,15 +66,12 @@ func TestJobsOfKilledWorkersRunAgainWithThePrintedSettings(t *testing.T) {
 func (p queueProgram) withPrintedRecovery(t *testing.T, sentinels []string) queueProgram {
 	t.Helper()
 	path := printedSettings(t, "queues.md", p.name, sentinels)
-	settings, err1 := os.ReadFile(path)
-	recovery, err2 := os.ReadFile(printedSettings(t, "queues.md", p.name+":", nil))
-	mustSucceed(t, errors.Join(err1, err2))
-	mustSucceed(t, os.WriteFile(path, slices.Concat(settings, recovery), 0o600))
+	appendPrinted(t, path, p.name+":")
 	return p.withSettings(path)
 }
 
 // startStuckJob enqueues a job that hangs, and returns the process that runs it. By then the job
-// has run for longer than --redeliver protects it, so only the library can bring it back.
+// has run for longer than redelivery protects it, so only the library can bring it back.
 func (f *fleet) startStuckJob(q *queueRun) (pid int, err error) {
 	if err := q.produce(1, []string{"stuck"}); err != nil {
 		return 0, err

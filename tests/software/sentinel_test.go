@@ -53,13 +53,11 @@ func TestWorkersWithThePrintedSettingsOutliveTheirMachine(t *testing.T) {
 // have the right outcome.
 func TestBusyWorkersLoseNoJobWhenTheirNodeIsKilled(t *testing.T) {
 	t.Parallel()
-	const kills = 3
-	backlogs := map[string]int{"Sidekiq": 200, "Celery": 15, "RQ": 5}
 	c := startChecklistCluster(t)
 	f := &fleet{t: t}
 	f.own, _ = c.findRoles()
 	for _, p := range queuePrograms {
-		p = p.withPrintedSettings(t, c.addrs)
+		p = p.withSettings(p.wholeSettings(t, c.addrs))
 		switch p.name {
 		case "Sidekiq": // with more threads, most kills meet a pop
 			p.worker += " --concurrency 25"
@@ -68,8 +66,25 @@ func TestBusyWorkersLoseNoJobWhenTheirNodeIsKilled(t *testing.T) {
 		}
 		f.queues = append(f.queues, c.startQueue(p, c.addrs[0]))
 	}
+	f.killLeadersDuringBacklogs(c, f.queues[1:2], busyKinds)
+}
+
+// TestCeleryWithoutChordsNeedsOnlyItsShortSettings leaves out the code under "If you use chords".
+func TestCeleryWithoutChordsNeedsOnlyItsShortSettings(t *testing.T) {
+	t.Parallel()
+	c := startChecklistCluster(t)
+	f := &fleet{t: t}
+	f.own, _ = c.findRoles()
+	f.queues = []*queueRun{c.startQueue(queuePrograms[1].withPrintedSettings(t, c.addrs), c.addrs[0])}
+	f.killLeadersDuringBacklogs(c, f.queues, []string{"busy", "busy-chain", "busy-retry", "busy-group", "busy-later"})
+}
+
+// killLeadersDuringBacklogs checks that each job runs and has the right outcome.
+func (f *fleet) killLeadersDuringBacklogs(c *checklistCluster, celery []*queueRun, kinds []string) {
+	const kills = 3
+	backlogs := map[string]int{"Sidekiq": 200, "Celery": 15, "RQ": 5}
 	for range kills {
-		f.each("a backlog", f.queues, func(q *queueRun) error { return f.holdBacklog(q, backlogs[q.name]) })
+		f.each("a backlog", f.queues, func(q *queueRun) error { return f.holdBacklog(q, backlogs[q.name], kinds) })
 		f.own, _ = c.findRoles()
 		f.each("the release", f.queues, func(q *queueRun) error { return os.Remove(filepath.Join(q.dir, "hold")) })
 		f.each("half of the backlog", f.queues[:1], func(q *queueRun) error {
@@ -78,12 +93,12 @@ func TestBusyWorkersLoseNoJobWhenTheirNodeIsKilled(t *testing.T) {
 		})
 		f.restart(f.own, syscall.SIGKILL)
 	}
-	f.each("Celery's visibility timeout", f.queues[1:2], func(q *queueRun) error {
+	f.each("Celery's visibility timeout", celery, func(q *queueRun) error {
 		return f.poll(func(context.Context) error { return q.command(q.queueProgram.producer+" restore", os.Stderr).Run() })
 	})
 	f.each("the end", f.queues, func(q *queueRun) error { return q.await(q.enqueued) })
 	f.each("the outcomes", f.queues, (*queueRun).checkOutcomes)
-	f.each("a break while Celery declares a queue", f.queues[1:2], func(q *queueRun) error {
+	f.each("a break while Celery declares a queue", celery, func(q *queueRun) error {
 		return q.command(q.queueProgram.producer+" interrupted", os.Stderr).Run()
 	})
 }
@@ -98,7 +113,7 @@ func TestEarlierVersionsRunTheirJobsAcrossAFailover(t *testing.T) {
 	diff, err := os.ReadFile(printedSettings(t, "queues.md", "Earlier", nil))
 	mustSucceed(t, err)
 	for _, p := range queuePrograms {
-		path := printedSettings(t, "queues.md", p.name, c.addrs)
+		path := p.wholeSettings(t, c.addrs)
 		settings, err1 := os.ReadFile(path)
 		changed, err2 := rig.ApplyDiff(string(settings), string(diff), p.name)
 		mustSucceed(t, errors.Join(err1, err2, os.WriteFile(path, []byte(changed), 0o600)))
@@ -115,7 +130,7 @@ func TestEarlierVersionsRunTheirJobsAcrossAFailover(t *testing.T) {
 }
 
 // holdBacklog waits until the worker takes jobs. Then it makes the file "hold", and enqueues n jobs.
-func (f *fleet) holdBacklog(q *queueRun, n int) error {
+func (f *fleet) holdBacklog(q *queueRun, n int, kinds []string) error {
 	// The producer may find its old connection closed.
 	if err := f.poll(func(context.Context) error { return q.produce(1, busyKind) }); err != nil {
 		return err
@@ -123,13 +138,32 @@ func (f *fleet) holdBacklog(q *queueRun, n int) error {
 	return errors.Join(
 		q.await(q.enqueued[len(q.enqueued)-1:]),
 		os.WriteFile(filepath.Join(q.dir, "hold"), nil, 0o600),
-		f.poll(func(context.Context) error { return q.produce(n, busyKinds) }))
+		f.poll(func(context.Context) error { return q.produce(n, kinds) }))
 }
 
-// withPrintedSettings returns the program as docs/queues.md sets it up.
+// withPrintedSettings returns the program as docs/queues.md sets it up, without chords.
 func (p queueProgram) withPrintedSettings(t *testing.T, sentinels []string) queueProgram {
 	t.Helper()
 	return p.withSettings(printedSettings(t, "queues.md", p.name, sentinels))
+}
+
+// wholeSettings returns the path of the program's printed settings, with Celery's code for chords.
+func (p queueProgram) wholeSettings(t *testing.T, sentinels []string) string {
+	t.Helper()
+	path := printedSettings(t, "queues.md", p.name, sentinels)
+	if p.name == "Celery" {
+		appendPrinted(t, path, "If you use chords")
+	}
+	return path
+}
+
+// appendPrinted adds the code under a heading of docs/queues.md to a file.
+func appendPrinted(t *testing.T, path, heading string) {
+	t.Helper()
+	settings, err1 := os.ReadFile(path)
+	more, err2 := os.ReadFile(printedSettings(t, "queues.md", heading, nil))
+	mustSucceed(t, errors.Join(err1, err2))
+	mustSucceed(t, os.WriteFile(path, slices.Concat(settings, more), 0o600))
 }
 
 func (p queueProgram) withSettings(path string) queueProgram {
@@ -174,7 +208,7 @@ func (f *fleet) loseMachine(pid int) {
 func printedSettings(t *testing.T, name, program string, addrs []string) string {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/" + name)
-	block := regexp.MustCompile("(?s)\n### " + program + " .*?```\\w+\n(.*?)```").FindSubmatch(page)
+	block := regexp.MustCompile("(?s)\n####? " + program + "\\s.*?```\\w+\n(.*?)```").FindSubmatch(page)
 	if err != nil || block == nil {
 		t.Fatalf("no settings for %s: %v", program, err)
 	}

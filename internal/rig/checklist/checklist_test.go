@@ -9,7 +9,6 @@ import (
 func TestClusterIsTheOneThatTheManualRecommends(t *testing.T) {
 	for page, want := range map[string]string{
 		"production.md":    "`redis-mode: sentinel`",
-		"queues.md":        `redeliver: "` + Redeliver + `"`,
 		"users.md":         "~app:* " + rights + "`",
 		"first-cluster.md": "-name prime256v1",
 	} {
