@@ -77,6 +77,10 @@ func (p *Proposer) Offer(ctx context.Context, o Proposal) []error {
 	select {
 	case <-r.done:
 	case <-ctx.Done():
+		if errors.Is(context.Cause(ctx), wait.ErrAbandoned) && r.hasBegun() {
+			<-r.done // the queue ends it at awaitUntil
+			break
+		}
 		cause := CauseText(ctx.Err())
 		abandoned := r.abandon(gaveUp(ctx, "while the operation was queued"), cause)
 		if abandoned {

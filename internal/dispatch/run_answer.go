@@ -21,6 +21,9 @@ func (c *Client) Answer(r Request) (reply command.Reply) {
 	if spec.Class.Data() {
 		panic("BUG: " + spec.Name + " is a command on data")
 	}
+	if c.isAbandoned() { // by an earlier command of the pipeline
+		return errGone
+	}
 	if refused := c.recheckRequest(&r); refused != nil {
 		return *refused
 	}
@@ -53,7 +56,7 @@ func held(spec *command.Spec) bool {
 	return spec.Is(command.Audited) && (strings.HasPrefix(spec.Name, "acl|") || strings.HasPrefix(spec.Name, "config|"))
 }
 
-// auditNow logs a command that needs it, or returns the reply if the users may be out of date.
+// auditNow logs a command that needs it, or returns the reply if it must not run.
 func (c *Client) auditNow(r Request) *command.Reply {
 	spec := r.call.Spec
 	if !spec.Is(command.Audited) {
@@ -66,6 +69,9 @@ func (c *Client) auditNow(r Request) *command.Reply {
 		if refused := c.recheckRequest(&r); refused != nil {
 			return refused
 		}
+	}
+	if !c.keepsWrite() {
+		return &errGone
 	}
 	c.audit(spec, r.call.Args)
 	return nil

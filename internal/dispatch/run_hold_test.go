@@ -101,7 +101,7 @@ func TestHeldWriteOfAClientThatHasLeftIsDropped(t *testing.T) {
 	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
 		var c *tester
 		c = connectFrom(t, d, Origin{Addr: somewhere, Watch: func() func() {
-			leave := time.AfterFunc(3*time.Second, c.CutOff)
+			leave := time.AfterFunc(3*time.Second, c.InputEnded)
 			return func() { leave.Stop() }
 		}})
 		f.loseLeader()
@@ -119,7 +119,7 @@ func TestWriteOfAClientThatLeftDuringAnElectionIsDropped(t *testing.T) {
 	for election, want := range map[time.Duration]string{20 * time.Millisecond: `"1"`, 700 * time.Millisecond: "(nil)"} {
 		withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
 			var c *tester
-			c = connectFrom(t, d, Origin{Addr: somewhere, Watch: func() func() { c.CutOff(); return func() {} }})
+			c = connectFrom(t, d, Origin{Addr: somewhere, Watch: func() func() { c.InputEnded(); return func() {} }})
 			f.knowsUsers = true
 			f.loseLeader()
 			time.AfterFunc(election, f.elect)
@@ -150,7 +150,7 @@ func TestEachClientWaitsForALeaderAsLongAsItsBudgetSays(t *testing.T) {
 func TestPauseHoldsAPlainClientUntilItEndsOrTheClientLeaves(t *testing.T) {
 	withCluster(t, func(t *testing.T, _ *fakeCluster, d *Dispatcher) {
 		var leaves *tester
-		leaves = connectFrom(t, d, Origin{Addr: somewhere, Watch: func() func() { leaves.CutOff(); return func() {} }})
+		leaves = connectFrom(t, d, Origin{Addr: somewhere, Watch: func() func() { leaves.InputEnded(); return func() {} }})
 		connect(t, d).ask("CLIENT PAUSE 60000 WRITE", "OK")
 		plain := connect(t, d).begin("INCR n")
 		leaves.begin("INCR n").gets(tryAgain, 2*time.Second)
@@ -271,7 +271,7 @@ func TestLoginWaitsUntilANewNodeKnowsTheUsers(t *testing.T) {
 
 // TestRightThatANodeHasMissedCausesNoNOPERM: the node was down when the user got the right.
 func TestRightThatANodeHasMissedCausesNoNOPERM(t *testing.T) {
-	for change, want := range map[string]string{"ACL SETUSER u +set": tryAgain, "": "(error) NOPERM"} {
+	for change, want := range map[string]string{"ACL SETUSER u +set": "OK", "": "(error) NOPERM"} {
 		withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
 			f.change("ACL SETUSER u on >secret ~* +get")
 			f.loseLeader()
@@ -283,7 +283,7 @@ func TestRightThatANodeHasMissedCausesNoNOPERM(t *testing.T) {
 				f.change(change)
 			}
 			f.elect()
-			if p.gets(want, time.Second); c.Void() != (change != "") {
+			if p.gets(want, time.Second); c.Void() {
 				t.Errorf("after %q, Void is %t", change, c.Void())
 			}
 		})

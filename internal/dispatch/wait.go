@@ -13,7 +13,7 @@ var CutOff = new(command.NotApplied(feed.ErrCutOff.Error() + "; ask another node
 
 var (
 	errStopping = command.NotApplied("this node is stopping")
-	errGone     = command.NotApplied("the client has left")
+	errGone     = command.NotApplied("the client has closed its side of the connection while a command had to wait")
 	errNoFeed   = command.Err("ERR this server has no log of changes")
 )
 
@@ -92,12 +92,15 @@ func (c *Client) Sleep(r *Request, deadline time.Time) *command.Reply {
 		c.sleepUnchecked(deadline)
 	}
 	c.slept += time.Since(began)
-	select {
-	case <-c.from.Closing:
+	ended := c.presence.inputEnded.Load() // first, because the HTTP port closes Closing before it says so
+	if c.closing() {
 		return &errStopping
-	case <-c.ctx.Done():
+	}
+	if ended {
+		c.abandon()
+	}
+	if c.ctx.Err() != nil {
 		return &errGone
-	default:
 	}
 	c.Look()
 	return c.Readmit(r)

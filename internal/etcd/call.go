@@ -35,6 +35,9 @@ type call struct {
 	login
 	needsLeader bool // the client wants an error, not a delay, while there is no leader
 	resumes     bool // the client is etcd's library for Go, which opens a broken watch again by itself
+	// endsWithInput says that ctx ends as soon as the client closes its side, although it may still
+	// read. That is so in HTTP/1.
+	endsWithInput bool
 
 	session *session
 	held    int64 // bytes of the connection's memory
@@ -121,10 +124,7 @@ func (c *call) run() (err error) {
 	c.session = c.conn.takeSession(c.login)
 	c.session.client.Quick = c.needsLeader
 	c.conn.owner.Memory.Take(callBytes)
-	stop := func() bool { return true }
-	if !m.is(cleansUp) {
-		stop = context.AfterFunc(c.ctx, c.session.client.CutOff)
-	}
+	stop := c.watchClient()
 	defer func() {
 		if reason := recover(); reason != nil {
 			c.server.log.Error("panic while a client of etcd's API was served", "method", m.name, "panic", reason, "stack", string(debug.Stack()))
@@ -149,6 +149,21 @@ func (c *call) run() (err error) {
 		return rpctypes.ErrGRPCPermissionDenied
 	}
 	return m.serve(c)
+}
+
+// watchClient lets the dispatcher notice that the client gives the call up. stop returns false if
+// it has.
+func (c *call) watchClient() (stop func() bool) {
+	client := c.session.client
+	if c.method.is(cleansUp) {
+		client.Socket = nil
+		return func() bool { return true }
+	}
+	client.Socket = c.conn.socket
+	if c.endsWithInput && !c.method.is(receivesMany|sendsMany|follows) {
+		return context.AfterFunc(c.ctx, client.InputEnded)
+	}
+	return context.AfterFunc(c.ctx, client.CutOff)
 }
 
 // whyEnded returns the error of a call whose context has ended.
@@ -222,7 +237,7 @@ func (c *call) do(mode dispatch.Mode, r *mvcc.Request) (*mvcc.Result, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case reply.IsErr() && c.ctx.Err() != nil:
+	case reply.IsErr() && c.ctx.Err() != nil && !c.endsWithInput:
 		return nil, c.whyEnded()
 	case reply.IsErr():
 		if err = errorOf(&reply); writes && status.Code(err) == codes.Unavailable {

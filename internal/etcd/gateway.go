@@ -76,6 +76,7 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 			return r.Header.Get("Authorization")
 		})
 		c.local = c.local && !proxied(r.Header)
+		c.endsWithInput = r.ProtoMajor == 1
 		wire.serve(r, c)
 	}
 }

@@ -80,6 +80,7 @@ func (v *Request) admit() *refusal {
 			Addr: from, Port: "HTTP", Local: who.local, Certified: who.certified,
 			Closing: c.waits.Done(), Disconnect: c.disconnect, Changed: func() { c.changed = true },
 		})
+		c.client.Socket = c.socket
 		c.client.NoteCertificate(who.certified)
 	}
 	v.Client = c.client

@@ -48,7 +48,10 @@ type Request struct {
 }
 
 func (v *Request) begin() {
-	v.stop = context.AfterFunc(v.R.Context(), v.conn.endWaits)
+	v.stop = context.AfterFunc(v.R.Context(), func() {
+		v.conn.endWaits()
+		v.Client.InputEnded()
+	})
 	size := len(v.R.RequestURI)
 	for name, values := range v.R.Header {
 		for _, value := range values {

@@ -30,7 +30,7 @@
 // towards the limit of the port. So waiting clients take no room from probes.
 //
 // A client that has closed only its sending side looks like one that has left. So its request stops
-// waiting, but runs to its end and is answered.
+// waiting, and is answered. The dispatcher decides whether its write still runs.
 //
 // The package starts no goroutine.
 package web

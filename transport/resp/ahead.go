@@ -163,7 +163,7 @@ func (c *session) watchHeld() (stop func()) {
 	c.client.Memory.Take(rest)
 	stopReading := c.conn.readAhead(0, func(end error) {
 		if end != nil {
-			c.client.CutOff()
+			c.client.InputEnded()
 		}
 	})
 	return func() {

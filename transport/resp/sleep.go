@@ -2,6 +2,7 @@ package resp
 
 import (
 	"errors"
+	"io"
 	"os"
 	"time"
 )
@@ -26,8 +27,13 @@ func (c *session) sleep(woken <-chan struct{}, deadline time.Time) (listened boo
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		_, err = c.tell()
 	}
-	if err != nil && !errors.Is(err, errClosing) {
-		c.endDeliveries(err)
+	if err == nil || errors.Is(err, errClosing) {
+		return true
+	}
+	c.endDeliveries(err)
+	if errors.Is(err, io.EOF) { // the client may still read
+		c.client.InputEnded()
+	} else {
 		c.hangUp()
 	}
 	return true

@@ -1,5 +1,12 @@
 package wait
 
+import "errors"
+
+// ErrAbandoned is the cause of a context that ends because a client has closed its side of the
+// connection. What has not begun must not run. What has begun runs to its end, because the client
+// may still read the reply.
+var ErrAbandoned = errors.New("the client has closed its side of the connection")
+
 // Client is the one who waits for a command. Only its own goroutine may call Watch and ReadAhead.
 type Client interface {
 	// Addr returns the client's address, or "".

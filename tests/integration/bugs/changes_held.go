@@ -16,11 +16,11 @@ var heldChanges = []change{
 	}},
 	// A client gives up and sends its write again, and the held one is applied too.
 	{"held-write-outlives-its-client", "internal/dispatch TestHeldWriteOfAClientThatHasLeftIsDropped", `want \(integer\) 1`, edits{
-		{"internal/dispatch/run_hold.go", `stopWatching = c.watchClient()`, `stopWatching = func() {}`},
+		{"internal/dispatch/run_hold.go", `stopWatching = c.watchAfterGrace()`, `stopWatching = func() {}`},
 	}},
 	// The same, if a network partition has kept the client's close from the node.
 	{"held-write-outlives-its-connection", "internal/server TestWriteThatTimedOutInAPartitionDoesNotUndoALaterOne", `started`, edits{
-		{"internal/dispatch/run_hold.go", `return !c.from.Reachable()`, `return false`},
+		{"internal/dispatch/run_hold.go", `writes && c.mayHaveGivenUp()`, `false`},
 	}},
 	// After a network partition, the pop of a worker that has timed out takes a job through a
 	// proxy.
