@@ -125,12 +125,6 @@ func (r rule) aboutEtcd() bool { return r.what == "etcd" || strings.HasPrefix(r.
 
 func (e *etcdUser) known() bool { return e.made || len(e.roles) > 0 }
 
-// HasSameGrants reports whether the roles of both users give the same rights.
-func (u *User) HasSameGrants(other *User) bool {
-	a, b := &u.etcd, &other.etcd
-	return a.made == b.made && slices.Equal(a.roles, b.roles) && slices.Equal(a.readable, b.readable) && slices.Equal(a.writable, b.writable)
-}
-
 // deniesEtcd is Denies for a subcommand of ETCD. byRule says whether the user's rules allow that.
 func (u *User) deniesEtcd(spec *command.Spec, args [][]byte, byRule bool) (what string, key []byte) {
 	switch {
