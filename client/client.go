@@ -47,8 +47,8 @@
 //
 // A pop of a list, set or sorted set that is in flight when its call ends first learns its outcome,
 // for up to a second more than Options.AttemptTimeout. If it has taken a job, it returns the job
-// and no error. If the nodes protect its list with --redeliver, a job that reaches no caller returns
-// to the list, even if the program is killed.
+// and no error. A job that reaches no caller returns to its list or sorted set, even if the program
+// is killed, unless the nodes' --at-most-once names the key.
 //
 // # Nodes
 //

@@ -21,7 +21,7 @@ type request struct {
 	reach      reach  // It says which node should get a read.
 	plain      bool   // The write must go without a receipt.
 	waits      bool   // The command blocks, but only for a short time.
-	delivered  bool   // Its last try was a pop of a list at a node with --redeliver.
+	delivered  bool   // Its last try was a pop whose job the client must confirm.
 	confirms   bool   // It confirms or renews a job.
 	renewal    renewal.Kind
 	kind

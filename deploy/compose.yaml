@@ -9,7 +9,6 @@ x-node: &node
   env_file: secret.env # `make image` makes it once: the cluster's secret, and the password for clients
   environment:
     RAFTCASK_JOIN: n1:10379,n2:10379,n3:10379
-    # RAFTCASK_REDELIVER: "queue:*,celery*,rq:queue:*" # for Sidekiq, Celery and RQ (docs/queues.md#redelivery)
   healthcheck:
     test: ["CMD", "/raftcask", "health"]
     interval: 10s

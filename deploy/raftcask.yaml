@@ -41,9 +41,9 @@ join: [127.0.0.1:10379]
 #sentinel-name: mymaster
 #redis-mode: sentinel
 
-# The lists that are job queues, here those of Sidekiq, Celery and RQ. Without this setting, a failover
-# can lose a popped job; with it, a job can run twice. It must be the same on all nodes.
-#redeliver: ["queue:*", "celery*", "rq:queue:*"]
+# A popped element that may not have reached its client returns to its key. Name the keys for which
+# that must not happen, such as semaphores. It must be the same on all nodes.
+#at-most-once: ["semaphore:*"]
 
 # TLS for clients, on all their ports. The secret protects the traffic between nodes.
 # After a renewal, run "systemctl reload raftcask".

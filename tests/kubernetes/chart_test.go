@@ -276,14 +276,17 @@ func TestValuesReachThePods(t *testing.T) {
 	}
 }
 
-func TestChartProtectsOnlyTheQueuesThatItIsGiven(t *testing.T) {
+func TestChartPassesPatternsOfQueuesOn(t *testing.T) {
 	for values, want := range map[string]string{
 		"replicas: 3":                       "",
 		`redeliver: ["*:queue:*", "{a}$$"]`: "--redeliver=*:queue:*,{a}$$$$", // Kubernetes reads $$ as $
 		`redeliver: "queue:*,celery*"`:      "--redeliver=queue:*,celery*",
+		`atMostOnce: ["tokens:*", "a$"]`:    "--at-most-once=tokens:*,a$$",
 	} {
 		args := install(t, "raftcask", values).nodes.Spec.Template.Spec.Containers[0].Args
-		args = slices.DeleteFunc(args, func(arg string) bool { return !strings.HasPrefix(arg, "--redeliver") })
+		args = slices.DeleteFunc(args, func(arg string) bool {
+			return !strings.HasPrefix(arg, "--redeliver") && !strings.HasPrefix(arg, "--at-most-once")
+		})
 		if got := strings.Join(args, " "); got != want {
 			t.Errorf("%s gives %q, want %q", values, got, want)
 		}

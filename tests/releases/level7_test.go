@@ -37,7 +37,7 @@ func TestUnconfirmedJobsReturnToTheirEndsOfTheQueue(t *testing.T) {
 			return
 		}
 		nodes := newNodes(t, filepath.Join(home, deliveringDir), 1)
-		p.serve(t, nodes, "--redeliver", "queue:*")
+		p.serve(t, nodes)
 		c := nodes[0].client(t)
 		eventually(t, func() error {
 			jobs, err := c.LRange(t.Context(), protectedQueue, 0, -1).Result()

@@ -26,8 +26,10 @@ sentinel:
   # The name under which their clients ask for the master.
   name: mymaster
 
-# Patterns of the lists that are job queues. Without them, a failover can lose a popped job; with them, it can run twice.
-# For Sidekiq, Celery and RQ: ["queue:*", "celery*", "rq:queue:*"]. See docs/queues.md#redelivery.
+# A popped element that may not have reached its client returns to its key. See docs/queues.md#redelivery.
+# Patterns of the keys whose elements must never return, such as semaphores.
+atMostOnce: []
+# Patterns of the keys that get the stricter rules for jobs. Sidekiq, Celery and RQ need none.
 redeliver: []
 
 etcd:

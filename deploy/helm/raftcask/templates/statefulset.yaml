@@ -118,6 +118,9 @@ spec:
             {{- if ne ((.Values.sentinel).name | default "mymaster") "mymaster" }}
             - {{ printf "--sentinel-name=%s" .Values.sentinel.name | quote }}
             {{- end }}
+            {{- with get .Values "atMostOnce" }}
+            - {{ join "," . | replace "$" "$$" | printf "--at-most-once=%s" | quote }}
+            {{- end }}
             {{- with get .Values "redeliver" }}
             - {{ join "," . | replace "$" "$$" | printf "--redeliver=%s" | quote }}
             {{- end }}
