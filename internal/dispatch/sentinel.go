@@ -16,8 +16,8 @@ func (d *Dispatcher) SentinelPort() net.Listener { return d.cfg.SentinelPort }
 // only the node's announcements, and PUBLISH does not count its subscribers.
 func (d *Dispatcher) SentinelHub() *pubsub.Hub { return d.sentinelHub }
 
-// InTouch reports whether a leader with a majority answers this node, which has that leader's users.
-// It waits for the end of an election.
+// InTouch reports whether a leader with a majority answers this node, which has that leader's
+// users. It waits for the end of an election.
 func (d *Dispatcher) InTouch(ctx context.Context) bool {
 	return !d.backend.Removed() && d.backend.CompareUsers(ctx)
 }

@@ -15,7 +15,7 @@ package dispatch
 //
 // A command that takes nothing, such as XREAD, always makes an attempt in place of the look. In any
 // state a request to the leader may fail. That begins an outage, and the command asks again until
-// feed.Outage says to give up, even beyond its timeout. Only a Quick client is refused at its timeout.
+// feed.Outage says to give up. Its timeout ends that earlier only for a Quick client.
 //
 // An attempt is an ordinary command, which the leader evaluates. So this node's data, which may be
 // old, decides only when to try, and never what a client gets. The nil at a timeout is a read too:
@@ -222,8 +222,9 @@ func (b *blocked) round() *command.Reply {
 	return b.sleep(after, b.c.d.waiting.watches(&b.waiter))
 }
 
-// timeOut is the last round. It answers nil only if the keys have nothing on current data. Otherwise
-// the waiter makes an attempt, even without the turn: after an outage, older waiters may still pause.
+// timeOut is the last round. It answers nil only if the keys have nothing on current data.
+// Otherwise the waiter makes an attempt, even without the turn: after an outage, older waiters may
+// still pause.
 func (b *blocked) timeOut() *command.Reply {
 	if b.takes() || b.mode.Stale { // any other attempt is a linearizable read
 		if refused := b.freshen(); refused != nil {

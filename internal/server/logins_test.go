@@ -77,7 +77,11 @@ func TestLeaderThatIsCutOffDoesNotVouchForItsUsers(t *testing.T) {
 	withHolding(t, func(h *holding) {
 		old := h.leader()
 		app := old.dial("CLIENT CAPA FAREWELL")
+		time.Sleep(15 * time.Second) // its last comparison is too old by then
 		h.cut(old, false)
+		if old.server.Load().backend.UsersKnown(h.ctx) {
+			h.t.Error("the node takes its users for current, because it believes that it leads")
+		}
 		app.send("AUTH app pw").gets("-CLUSTERDOWN") // another leader may have this user by now
 	})
 }

@@ -29,8 +29,8 @@ var sentinelCommands = map[string][]string{
 var errOnlyHello = command.Err("ERR Only HELLO messages are accepted by Sentinel instances.")
 
 // checkSentinel disconnects a new client of the Sentinel port if this node reaches no leader. The
-// client then goes on to its next Sentinel. No reply has that effect on Lettuce, which asks only the
-// first Sentinel that completes the handshake.
+// client then goes on to its next Sentinel. No reply has that effect on Lettuce, which asks only
+// the first Sentinel that completes the handshake.
 func (c *session) checkSentinel() {
 	if c.sentinel && !c.srv.dispatcher.InTouch(c.srv.open) {
 		c.client.CutOff()
