@@ -18,14 +18,21 @@ func TestWriteThatTimedOutAtAFrozenNodeDoesNotUndoALaterOne(t *testing.T) {
 		impatient, patient := harness.DialRedis(t, frozen.Resp), harness.DialRedis(t, frozen.Resp)
 		wantReply(t, impatient.Do("SET", "status", "queued"), harness.OK)
 		wantReply(t, patient.Do("DEL", "other"), int64(0))
+		consul, err := net.Dial("tcp", frozen.HTTP)
+		if err != nil {
+			t.Fatal(err)
+		}
 		frozen.Pause()
+		if _, err := io.WriteString(consul, "PUT /v1/kv/status HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\n\r\nold"); err != nil {
+			t.Fatal(err)
+		}
 		for conn, key := range map[*harness.Redis]string{impatient: "status", patient: "other"} {
 			if _, err := conn.Write(harness.Encode("SET", key, "started")); err != nil {
 				t.Fatal(err)
 			}
 		}
 		time.Sleep(timeout)
-		_ = impatient.Close()
+		_, _ = impatient.Close(), consul.Close()
 		wantReply(t, c.Others(frozen)[0].Ask("SET", "status", "finished"), harness.OK)
 		frozen.Resume()
 
