@@ -19,17 +19,17 @@ import (
 // node replaces a voter that is away for 2 s. The debug log shows the elections, which
 // workload.LeaderPerTerm needs.
 var chaosFlags = slices.Concat(harness.SmallFiles, strings.Fields(os.Getenv("RAFTCASK_CHAOS_FLAGS")),
-	[]string{"--replace-after", "2s", "--leader-wait", "3s", "--log-level", "debug"})
+	[]string{"--replace-after", "2s", "--leader-wait", "3s", "--log-level", "debug", "--at-most-once", workload.ExactQueues})
 
 // chooseCluster returns the checklist if the test's seed is odd, and otherwise nil. It also returns
 // the nodes' other flags. The certificate covers the hosts.
 func chooseCluster(t *testing.T, hosts ...string) (*harness.Checklist, []string) {
 	t.Helper()
 	if harness.Seed(t)%2 == 0 {
-		return nil, append([]string{"--redeliver", workload.ProtectedQueues}, chaosFlags...)
+		return nil, append([]string{"--redeliver", workload.NamedQueues}, chaosFlags...)
 	}
 	checklist := harness.NewChecklist(t, hosts...)
-	checklist.Queues = []string{workload.ProtectedQueues}
+	checklist.Queues = []string{workload.NamedQueues}
 	return checklist, chaosFlags
 }
 

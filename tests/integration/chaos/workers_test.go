@@ -47,11 +47,14 @@ func (x *chaos) failed(node int, from, to time.Time) bool {
 	})
 }
 
-// startWorkers starts the workers of one segment.
+// startWorkers starts the workers of one segment. The kinds of queues take turns.
 func (x *chaos) startWorkers() *workload.Workers {
 	o := x.fleet.workloadOptions()
 	o.Pace = 15 * time.Millisecond
-	w := workload.StartWorkers(strconv.Itoa(x.report.comparisons), o, x.rng)
+	turn := harness.Seed(x.t)/2 + uint64(x.report.comparisons)
+	queues := workload.AllQueues[turn%uint64(len(workload.AllQueues))]
+	x.t.Log("the workers pop from", queues)
+	w := workload.StartWorkers(strconv.Itoa(x.report.comparisons), queues, o, x.rng)
 	x.t.Cleanup(w.Stop)
 	return w
 }

@@ -3,6 +3,7 @@ package workload
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -16,6 +17,10 @@ const (
 	jobKind     = "job"
 	accountKind = "account"
 )
+
+// ExactQueues is the value of --at-most-once that the traffic of jobs needs. Its checker allows no
+// job to return.
+const ExactQueues = "jobs-*"
 
 // queue is a collection from which each job is taken once. In its commands, KEY and JOB stand for
 // the key and a job.
@@ -42,10 +47,15 @@ type ledger struct {
 	pushed      map[string]harness.Outcome
 	taken       map[string]int
 	unknownPops int // each of them may have taken one job
+
+	stocked map[string]span // a job was certainly there: from its push's reply until its pop was sent
+	nils    []span          // pops that have found nothing
 }
 
-// jobs checks that no acknowledged job is lost or taken twice, and that a hash of many nodes is
-// read at one moment.
+type span struct{ from, to time.Time }
+
+// jobs checks that no acknowledged job is lost or taken twice, that no pop finds nothing beside a
+// job, and that a hash of many nodes is read at one moment.
 type jobs struct {
 	findings
 	ledgers      map[string]*ledger // by key
@@ -56,15 +66,16 @@ func (j *jobs) note(key string, change func(*ledger)) {
 	j.Lock()
 	defer j.Unlock()
 	if j.ledgers[key] == nil {
-		j.ledgers[key] = &ledger{pushed: map[string]harness.Outcome{}, taken: map[string]int{}}
+		j.ledgers[key] = &ledger{pushed: map[string]harness.Outcome{}, taken: map[string]int{}, stocked: map[string]span{}}
 	}
 	change(j.ledgers[key])
 }
 
-func (l *ledger) take(reply any) {
+func (l *ledger) take(reply any, sent time.Time) {
 	for _, text := range leaves(reply) {
 		if job, ok := strings.CutSuffix(text, jobPadding); ok {
 			l.taken[job]++
+			l.stocked[job] = span{l.stocked[job].from, sent}
 		}
 	}
 }
@@ -90,6 +101,7 @@ func (j *jobs) step(a *actor, q queue, key string, push bool) {
 	if push {
 		template = q.push
 	}
+	sent := time.Now()
 	got := a.ask(jobCommand(template, key, a.unique+jobPadding)...)
 	if text, failed := got.reply.(harness.RedisError); refusedWith(got.reply, "NOGROUP") {
 		a.ask("XGROUP", "CREATE", key, "workers", "0", "MKSTREAM")
@@ -100,10 +112,15 @@ func (j *jobs) step(a *actor, q queue, key string, push bool) {
 		switch {
 		case push:
 			l.pushed[a.unique] = got.outcome
+			if got.outcome == harness.Acknowledged {
+				l.stocked[a.unique] = span{time.Now(), l.stocked[a.unique].to}
+			}
 		case got.outcome == harness.Unknown:
 			l.unknownPops++
+		case got.outcome == harness.Acknowledged && got.reply == nil:
+			l.nils = append(l.nils, span{sent, time.Now()})
 		default:
-			l.take(got.reply)
+			l.take(got.reply, sent)
 		}
 	})
 }
@@ -162,7 +179,7 @@ func (j *jobs) drain(f *Traffic) {
 			return nil
 		})
 		j.note(key, func(l *ledger) {
-			l.take(rest.reply)
+			l.take(rest.reply, time.Now())
 			j.balanceLocked(key, l)
 		})
 		askOnce(c, "DEL", key)
@@ -184,7 +201,29 @@ func (j *jobs) balanceLocked(key string, l *ledger) {
 	if len(lost) > l.unknownPops {
 		j.violateLocked("%s: %d acknowledged jobs are gone, and only %d pops had no answer: %.200q", key, len(lost), l.unknownPops, lost)
 	}
+	if job, pop, found := l.overlooked(); found {
+		j.violateLocked("%s: a pop got nil at %s, although job %s was there all the time", key, pop.to.Format(time.StampMilli), job)
+	}
 	j.done, j.doubts = j.done+len(l.taken), j.doubts+len(lost)
+}
+
+// overlooked takes a nil for a read of an empty key, and returns a job that contradicts one.
+func (l *ledger) overlooked() (job string, pop span, found bool) {
+	begins := func(s span, t time.Time) int { return s.from.Compare(t) }
+	slices.SortFunc(l.nils, func(a, b span) int { return begins(a, b.from) })
+	for _, job := range slices.Sorted(maps.Keys(l.stocked)) {
+		there := l.stocked[job]
+		if there.from.IsZero() {
+			continue
+		}
+		i, _ := slices.BinarySearchFunc(l.nils, there.from, begins)
+		for ; i < len(l.nils) && l.nils[i].from.Before(there.to); i++ {
+			if l.nils[i].to.Before(there.to) {
+				return job, l.nils[i], true
+			}
+		}
+	}
+	return "", span{}, false
 }
 
 func (j *jobs) verdict() ([]error, string) {

@@ -41,7 +41,8 @@ type Poll struct {
 	Push harness.Outcome
 }
 
-// StartPollers adds a producer of scheduled jobs and retries, and a poller, for each node.
+// StartPollers adds a producer of scheduled jobs and retries, and a poller, for each node. The
+// queues must be lists.
 func (w *Workers) StartPollers(o Options, rng *rand.Rand) {
 	for node, addr := range o.Addrs {
 		seed := rng.Uint64()

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
@@ -23,6 +24,13 @@ func TestStoriesNoticeWhatTheyLookFor(t *testing.T) {
 		return j
 	}
 	acknowledged := map[string]harness.Outcome{"a": harness.Acknowledged}
+	during := func(from, to int64) span { return span{time.Unix(from, 0), time.Unix(to, 0)} }
+	withNils := func(nils ...span) story {
+		return balance(ledger{pushed: acknowledged, taken: map[string]int{"a": 1}, stocked: map[string]span{"a": during(10, 20)}, nils: nils})
+	}
+	if violations, _ := withNils(during(9, 12), during(18, 21)).verdict(); len(violations) > 0 {
+		t.Errorf("pops that overlap the push or the job's pop: %v", violations)
+	}
 	for want, s := range map[string]story{
 		"":                        watch("x", "N 1 W a N 2 W b", "N 3 W c"),
 		`"3" after write 1`:       watch("x", "N 1 W a", "N 3 W c"),
@@ -31,6 +39,7 @@ func TestStoriesNoticeWhatTheyLookFor(t *testing.T) {
 		"applied twice":           watch("x", "N 1 W a", "N 2 W a"),
 		"refused, and applied":    watch("a", "N 1 W a"),
 		"two holders":             &leases{holdings: []holding{{"b", 19, 30}, {"a", 10, 20}}},
+		"job a was there":         withNils(during(11, 30), during(12, 13)),
 		"jobs are gone":           balance(ledger{pushed: acknowledged}),
 		"job a was taken 2 times": balance(ledger{pushed: acknowledged, taken: map[string]int{"a": 2}}),
 		"job b was taken 1 times": balance(ledger{pushed: map[string]harness.Outcome{"b": harness.NotApplied}, taken: map[string]int{"b": 1}}),

@@ -17,7 +17,7 @@
 // committed writes (events.go), no two leases hold one key (leases.go), and no job is lost or taken
 // twice (jobs.go). The tests give each checker wrong histories, which it must refuse.
 //
-// Workers (workers.go) run beside the traffic, on queues that --redeliver protects.
+// Workers (workers.go) run beside the traffic, on queues whose jobs must not get lost.
 package workload
 
 import (

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,8 +16,22 @@ import (
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
-// ProtectedQueues is the value of --redeliver that Workers needs.
-const ProtectedQueues = "protected/*"
+// Queues says what Workers take their jobs from.
+type Queues string
+
+// Only NamedLists need a setting. A node takes the jobs of the others for plain elements, so a client
+// that leaves its reply unread may lose one.
+const (
+	NamedLists Queues = "named lists"
+	PlainLists Queues = "plain lists"
+	SortedSets Queues = "sorted sets"
+)
+
+// AllQueues lists them.
+var AllQueues = [...]Queues{NamedLists, PlainLists, SortedSets}
+
+// NamedQueues is the value of --redeliver that NamedLists need.
+const NamedQueues = "named/*"
 
 const (
 	// longestJob is more than twice the time after which an unconfirmed job returns.
@@ -25,18 +40,26 @@ const (
 	workerTimeout = 40 * time.Second
 )
 
-// plainPops has all six kinds. No reply reaches the 4 KiB from which full disks end the protection.
-var plainPops = []string{
-	"LPOP $a", "RPOP $a", "LPOP $a 2", "RPOP $a 3", "LMPOP 2 $a $b LEFT", "LMPOP 2 unprotected $a RIGHT COUNT 2",
-	"BLPOP $a 1", "BLPOP unprotected $a $b 0.1", "BRPOP $a $b 2", "BRPOP $a 0.1", "BLMPOP 1 2 $a $b LEFT COUNT 3", "BLMPOP 1 1 $a RIGHT",
-}
+// listPops and sortedPops have all kinds of pops. The key jobs-exempt matches ExactQueues. No reply
+// reaches the 4 KiB from which full disks end the protection.
+var (
+	listPops = []string{
+		"LPOP $a", "RPOP $a", "LPOP $a 2", "RPOP $a 3", "LMPOP 2 $a $b LEFT", "LMPOP 2 jobs-exempt $a RIGHT COUNT 2",
+		"BLPOP $a 1", "BLPOP jobs-exempt $a $b 0.1", "BRPOP $a $b 2", "BRPOP $a 0.1", "BLMPOP 1 2 $a $b LEFT COUNT 3", "BLMPOP 1 1 $a RIGHT",
+	}
+	sortedPops = []string{
+		"ZPOPMIN $a", "ZPOPMAX $a", "ZPOPMIN $a 2", "ZPOPMAX $a 3", "ZMPOP 2 $a $b MIN", "ZMPOP 2 jobs-exempt $a MAX COUNT 2",
+		"BZPOPMIN $a 1", "BZPOPMIN jobs-exempt $a $b 0.1", "BZPOPMAX $a $b 2", "BZPOPMAX $a 0.1", "BZMPOP 1 2 $a $b MIN COUNT 3", "BZMPOP 1 1 $a MAX",
+	}
+)
 
-// Workers has a producer and two workers for each node. They share two protected queues, and use
-// plain pops, as Sidekiq, Celery and RQ do. The cluster must have feature level 7.
+// Workers has a producer and two workers for each node. They share two queues, and use plain pops,
+// as Sidekiq, Celery and RQ do. The cluster must have feature level 7, and 8 for SortedSets.
 //
 // Unlike Traffic, it leaves the verdict to its caller, who knows the faults: call StopProducers,
 // wait until Drained returns nil, call Stop, and find a cause for each job that Arrivals has twice.
 type Workers struct {
+	kind                 Queues
 	namespace            string
 	queues               [2]string
 	pace                 time.Duration
@@ -61,10 +84,13 @@ type Arrival struct {
 
 // StartWorkers needs Addrs, Dial and Pace of the options, and also uses TLS and the login. The name,
 // a word, sets the queues apart from those of other calls.
-func StartWorkers(name string, o Options, rng *rand.Rand) *Workers {
-	namespace := strings.Replace(ProtectedQueues, "*", name+":", 1)
+func StartWorkers(name string, kind Queues, o Options, rng *rand.Rand) *Workers {
+	namespace := "unnamed/" + name + ":"
+	if kind == NamedLists {
+		namespace = strings.Replace(NamedQueues, "*", name+":", 1)
+	}
 	w := &Workers{
-		namespace: namespace, queues: [2]string{namespace + "queue:a", namespace + "queue:b"}, pace: o.Pace,
+		kind: kind, namespace: namespace, queues: [2]string{namespace + "queue:a", namespace + "queue:b"}, pace: o.Pace,
 		pushed: map[string]harness.Outcome{}, arrived: map[string][]Arrival{}, polls: map[string]Poll{},
 	}
 	w.working, w.endPops = context.WithCancel(context.Background())
@@ -85,13 +111,25 @@ func StartWorkers(name string, o Options, rng *rand.Rand) *Workers {
 func (w *Workers) produce(c caller, rng *rand.Rand) {
 	defer c.close()
 	for w.producing.Err() == nil {
-		args := []string{[]string{"LPUSH", "RPUSH"}[rng.IntN(2)], w.queues[rng.IntN(2)]}
+		var jobs []string
 		for range 1 + rng.IntN(3) {
-			args = append(args, fmt.Sprint("job-", w.lastJob.Add(1)))
+			jobs = append(jobs, fmt.Sprint("job-", w.lastJob.Add(1)))
 		}
-		w.enqueue(c, args, args[2:]...)
+		w.enqueue(c, w.somePush(rng, jobs), jobs...)
 		harness.Sleep(w.producing, harness.RandomDuration(rng, 8*w.pace))
 	}
+}
+
+func (w *Workers) somePush(rng *rand.Rand, jobs []string) []string {
+	queue := w.queues[rng.IntN(2)]
+	if w.kind != SortedSets {
+		return append([]string{[]string{"LPUSH", "RPUSH"}[rng.IntN(2)], queue}, jobs...)
+	}
+	args := []string{"ZADD", queue}
+	for _, job := range jobs {
+		args = append(args, strconv.Itoa(rng.IntN(10)), job)
+	}
+	return args
 }
 
 // enqueue sends a command that adds jobs, and records its outcome.
@@ -143,7 +181,8 @@ func (w *Workers) Take(reply any, a Arrival) (jobs []string) {
 		if job, ok := parseScheduled(a.Job); ok {
 			a.Job = job.JID
 		}
-		if !slices.Contains(w.queues[:], a.Job) {
+		_, noScore := strconv.Atoi(a.Job)
+		if noScore != nil && !slices.Contains(w.queues[:], a.Job) {
 			w.arrived[a.Job] = append(w.arrived[a.Job], a)
 			jobs = append(jobs, a.Job)
 		}
@@ -151,14 +190,21 @@ func (w *Workers) Take(reply any, a Arrival) (jobs []string) {
 	return jobs
 }
 
-// Queues returns the keys of the queues.
-func (w *Workers) Queues() []string { return w.queues[:] }
+// Keys returns the keys of the queues.
+func (w *Workers) Keys() []string { return w.queues[:] }
+
+// Namespace returns the beginning of all keys that the workers write.
+func (w *Workers) Namespace() string { return w.namespace }
 
 // SomePop returns a command that takes jobs from the queues.
 func (w *Workers) SomePop(rng *rand.Rand) []string {
 	first := rng.IntN(2)
 	keys := strings.NewReplacer("$a", w.queues[first], "$b", w.queues[1-first])
-	return strings.Fields(keys.Replace(plainPops[rng.IntN(len(plainPops))]))
+	pops := listPops
+	if w.kind == SortedSets {
+		pops = sortedPops
+	}
+	return strings.Fields(keys.Replace(pops[rng.IntN(len(pops))]))
 }
 
 // StopProducers waits for the last pushes. The workers go on.

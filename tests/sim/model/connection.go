@@ -1,6 +1,7 @@
 package model
 
 import (
+	"errors"
 	"fmt"
 	"reflect"
 	"strings"
@@ -15,9 +16,9 @@ type Connection struct {
 	values  map[place]string
 	db      string
 	watched map[place]bool // true if the key was written after its first WATCH
-	// mayAbort says that a missing key is watched. A leader cannot always tell whether such a key
-	// was written.
-	mayAbort bool
+	// missing says that a missing key is watched, and needless that the last EXEC was aborted although
+	// no key was written.
+	missing, needless bool
 
 	inMulti, broken bool
 	queued          [][]string
@@ -30,6 +31,13 @@ func NewConnection() *Connection {
 	return &Connection{values: map[place]string{}, db: "0", watched: map[place]bool{}}
 }
 
+// ErrNeedlessAbort means that EXEC was aborted with a missing key watched, although no watched key was
+// written. Only a leader that has lost the log since the WATCH may do that. The model goes on.
+var ErrNeedlessAbort = errors.New("EXEC was aborted, although no watched key was written")
+
+// Watches reports whether any key is watched.
+func (c *Connection) Watches() bool { return len(c.watched) > 0 }
+
 // Beside notes a SET or a DEL of another connection.
 func (c *Connection) Beside(db string, args []string) { c.onKey(db, args) }
 
@@ -40,8 +48,12 @@ func (c *Connection) Explain(args []string, got any) error {
 		code, _, _ := strings.Cut(string(text), " ")
 		got = harness.RedisError(code)
 	}
+	c.needless = false
 	if want := c.answer(args, got == nil); !reflect.DeepEqual(got, want) {
 		return fmt.Errorf("the reply to %q is %s, and not %s", args, show(got), show(want))
+	}
+	if c.needless {
+		return ErrNeedlessAbort
 	}
 	return nil
 }
@@ -85,9 +97,13 @@ func (c *Connection) exec(gotNil bool) any {
 		return harness.RedisError("EXECABORT")
 	}
 	for _, written := range c.watched {
-		if written || c.mayAbort && gotNil {
+		if written {
 			return nil
 		}
+	}
+	if c.missing && gotNil {
+		c.needless = true
+		return nil
 	}
 	replies := []any{}
 	for _, args := range c.queued {
@@ -119,12 +135,12 @@ func (c *Connection) watch(at place) {
 		return
 	}
 	_, exists := c.values[at]
-	c.watched[at], c.mayAbort = false, c.mayAbort || !exists
+	c.watched[at], c.missing = false, c.missing || !exists
 }
 
 func (c *Connection) unwatch() {
 	clear(c.watched)
-	c.mayAbort = false
+	c.missing = false
 }
 
 func (c *Connection) endTransaction() {

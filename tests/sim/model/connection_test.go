@@ -8,7 +8,7 @@ import (
 func TestConnectionKnowsWhenExecMustAbort(t *testing.T) {
 	for before, want := range map[string]struct{ mayRun, mayAbort bool }{
 		"SET k 1, WATCH k":                    {mayRun: true},
-		"WATCH k":                             {mayRun: true, mayAbort: true},
+		"WATCH k":                             {mayRun: true},
 		"WATCH k, SET k 1, WATCH k":           {mayAbort: true},
 		"WATCH k, SET k 1, DEL k":             {mayAbort: true},
 		"WATCH k, SET k 1, DISCARD":           {mayAbort: true},

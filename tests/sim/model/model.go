@@ -70,9 +70,8 @@ type Step struct {
 	Outcome  Outcome
 	Reply    any // as harness.Redis returns it
 
-	// Explain sets these, unless the outcome of an earlier step is unknown.
+	// Explain sets this, unless the outcome of an earlier step is unknown.
 	AddsNothing bool // the step has got OOM, and would have added nothing to the index
-	GaveUp      bool // it is a wait that has got nil, although there was something to take
 }
 
 // Writes reports whether the step may change data.
@@ -112,7 +111,6 @@ func (m *Model) explain(steps []*Step, certain bool) error {
 			if err := m.apply(s); err != nil {
 				return err
 			}
-			s.GaveUp = s.GaveUp && certain
 		}
 	}
 	return nil
@@ -152,8 +150,6 @@ func (m *Model) apply(s *Step) error {
 			return ErrBlind
 		case s.Outcome != Answered:
 			m.run(s.DB, args)
-		case !s.Atomic && s.Reply == nil && waits(args):
-			s.GaveUp = m.try(s.DB, args) != nil
 		default:
 			err = m.compare(s.DB, args, replies[i])
 		}
@@ -162,11 +158,6 @@ func (m *Model) apply(s *Step) error {
 		}
 	}
 	return nil
-}
-
-func waits(args []string) bool {
-	row := grammar.Row(args)
-	return row.InCategory("blocking") && (row.Group != "stream" || slices.Contains(args, "BLOCK"))
 }
 
 // Dump returns what DUMP answers for a key, or "".

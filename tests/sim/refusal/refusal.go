@@ -29,6 +29,7 @@ const (
 	Damage
 	NoReceipt
 	LowLevel // the feature level is too low
+	NewUsers // the client's user has lost a right
 )
 
 // causes has the words by which a reply is known. The first that a reply contains decides.
@@ -51,6 +52,7 @@ var causes = []struct {
 	{"the reply to this read was lost", OutOfOrder},
 	{"still sorting its keys", OutOfOrder}, // a transaction or a script is not held for that
 	{"needs feature level", LowLevel},
+	{"the users or their permissions have just changed", NewUsers},
 	{"TRYAGAIN not applied: ", NoLeader},
 	{"CLUSTERDOWN not applied: ", NoLeader},
 }
@@ -117,6 +119,8 @@ func (c Case) Check(was Conditions) error {
 		return unless(was.EverFullDisk || was.Damage, "there was room for receipts")
 	case LowLevel: // a node that has just started needs a leader to learn the level
 		return unless(was.Upgraded || was.Trouble, "the cluster had the highest feature level")
+	case NewUsers: // a client that may lose a right expects that, and does not ask
+		return errors.New("its user may still run it")
 	}
 	return errors.New("the guarantees name no such cause")
 }

@@ -58,6 +58,14 @@ var (
 	freshCaches = newChecker("fresh caches", "A node that answers invalidates a changed key within 4 s, in the order of the writes, or disconnects you.")
 )
 
+// The checkers of what a node may conclude after it was frozen or cut off.
+var (
+	givenUpStaysOut  = newChecker("given-up write", "so that it does not undo later ones")
+	readerIsAnswered = newChecker("reader is answered", "You get an answer within `--leader-wait`")
+	rightVerdicts    = newChecker("logins", "A login is a read.")
+	nilIsARead       = newChecker("nil is a read", linearizable)
+)
+
 // The checkers of package client/lock.
 var (
 	oneSDKHolder        = newChecker("one SDK holder", "A lock lets one process at a time do something.")
@@ -132,6 +140,7 @@ var (
 var (
 	jobArrives     = newChecker("job arrives", redelivered)
 	leavesNoRecord = newChecker("delivery ends", redelivered)
+	oneProbe       = newChecker("one probe", "The node probes the connection first")
 	workerStops    = newChecker("SDK worker stops", "A pop in flight first learns its outcome.")
 	jobComesOnce   = newChecker("job comes once", "A job comes twice only after a failure, or if its worker disconnects.")
 )

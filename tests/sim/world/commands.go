@@ -28,10 +28,11 @@ type commander struct {
 
 	model      *model.Model
 	source     *grammar.Source
-	generation int  // each has keys of its own
-	stepsLeft  int  // in this generation
-	filled     bool // the generation has had a Refill since the last flush
-	flushed    int  // flushes.applied, as the model knows it
+	generation int       // each has keys of its own
+	stepsLeft  int       // in this generation
+	filled     bool      // the generation has had a Refill since the last flush
+	flushed    int       // flushes.applied, as the model knows it
+	popped     time.Time // the generation's first pop was sent then; zero before
 }
 
 // flushes counts the calls of FLUSHALL, which take the keys of all clients. One that never ends,
@@ -85,7 +86,7 @@ func (c *commander) renew() {
 	}
 	c.source, c.stepsLeft = grammar.New(rng, o), 100+rand.IntN(200)
 	c.model.Reset(o.Prefix)
-	c.filled = false
+	c.filled, c.popped = false, time.Time{}
 }
 
 // draw returns the next pipeline.
@@ -156,6 +157,17 @@ func has(s *model.Step, names ...string) bool {
 	return slices.ContainsFunc(s.Commands, func(args []string) bool { return slices.Contains(names, args[0]) })
 }
 
+func isPop(s *model.Step) bool {
+	return !s.Atomic && has(s, "LPOP", "RPOP", "LMPOP", "BLPOP", "BRPOP", "BLMPOP", "ZPOPMIN", "ZPOPMAX", "ZMPOP", "BZPOPMIN", "BZPOPMAX", "BZMPOP")
+}
+
+// mayHaveReturned reports whether a failure may have brought a popped element back, which the model
+// cannot know.
+func (c *commander) mayHaveReturned() bool {
+	const soonest = 3 * time.Second
+	return !c.popped.IsZero() && time.Since(c.popped) > soonest && c.failed(anyNode, c.popped, time.Now())
+}
+
 // play sends a pipeline, and checks its replies.
 func (c *commander) play(steps []*model.Step) {
 	begun := c.flushes.begun.Load()
@@ -174,6 +186,9 @@ func (c *commander) play(steps []*model.Step) {
 	c.stepsLeft -= len(steps)
 	db := c.databases[rand.IntN(8)/7]
 	sent := c.carry(db, steps, timeout)
+	if c.popped.IsZero() && slices.ContainsFunc(steps, isPop) {
+		c.popped = sent.began
+	}
 	inDoubt := slices.DeleteFunc(slices.Clone(steps), func(s *model.Step) bool { return s.Outcome != model.Unknown || !s.Writes() })
 	if slices.ContainsFunc(inDoubt, func(s *model.Step) bool { return has(s, "FLUSHALL", "FLUSHDB") }) {
 		c.say("cannot learn the outcome of a flush, which ends all commands")
@@ -239,7 +254,7 @@ func (c *commander) explain(steps []*model.Step, inDoubt int, flushes int32) (fo
 	if inDoubt <= mostInDoubt && c.flushes.begun.Load() == flushes {
 		err = c.model.Explain(steps)
 	}
-	if c.checks(rightCommands, errors.Is(err, model.ErrBlind)) && err != nil {
+	if c.checks(rightCommands, errors.Is(err, model.ErrBlind) || err != nil && c.mayHaveReturned()) && err != nil {
 		for _, s := range steps {
 			c.say("%s: %v: outcome %d, %.80s", c.id, s, s.Outcome, fmt.Sprint(s.Reply))
 		}
@@ -257,9 +272,6 @@ func (c *commander) checkRefusals(steps []*model.Step, sent delivery) {
 		text, r := sent.errors[i], refusal.Case{Held: !c.quick, OnlyReads: onlyReads, AddsNothing: s.AddsNothing}
 		if c.plan.shrunk { // the model cannot tell which small values are one record
 			r.AddsNothing = false
-		}
-		if s.GaveUp && c.objects(rightRefusals, !c.mayGiveUp(sent.began), false) {
-			c.object(rightRefusals, "%v has got nil without any trouble, although there was something to take", s)
 		}
 		if text == "" {
 			continue

@@ -39,6 +39,7 @@ type faultCounts struct {
 
 	stopped lastSeen // the node has stopped in order
 	dropped lastSeen // it has ended in another way, or the operator has disconnected its clients
+	reset   lastSeen // the network has reset its connections
 }
 
 // canary has the state of a node's canary.

@@ -1,8 +1,9 @@
 package world
 
-// Workers take jobs from queues that --redeliver protects. No fault excuses a lost job. A job may
-// come again only if the node that gave it out has failed, or that node's links have. Slow disks,
-// overload, slow workers, graceful restarts, removals and the death of other nodes are no cause.
+// Workers take jobs from lists or sorted sets, mostly without any setting. No fault excuses a lost
+// job. A job may come again only if the node that gave it out has failed, or that node's links have.
+// Slow disks, overload, slow workers, graceful restarts, removals and the death of other nodes are no
+// cause.
 
 import (
 	"errors"
@@ -22,6 +23,10 @@ import (
 )
 
 var plainPops = kind{"plain pops", popPlainly}
+
+// exemptKeys is the value of --at-most-once. It has the keys whose checkers allow no element to
+// return (waiters.go and once.go), and those of one client in commands.go.
+const exemptKeys = workload.ExactQueues + ",awaited/*,once/*,c0.*"
 
 const workersPace = 150 * time.Millisecond
 
@@ -43,7 +48,7 @@ func popPlainly(p *program) {
 			return
 		}
 		w := p.startWorkers()
-		if w != nil && turns(p.plan.seed).of("pollers", 2) {
+		if w != nil && p.plan.queues != workload.SortedSets && turns(p.plan.seed).of("pollers", 2) {
 			w.StartPollers(p.net.workloadOptions(workersPace), rand.New(rand.NewPCG(rand.Uint64(), 0)))
 		}
 		if w != nil && turns(p.plan.seed).of("RQ workers", 2) {
@@ -62,7 +67,7 @@ func popPlainly(p *program) {
 		}
 	}
 	p.repeat(5*time.Second, func() {
-		if w := started.Load(); w != nil && !ended.Load() {
+		if w := started.Load(); w != nil && !ended.Load() && p.plan.queues == workload.NamedLists {
 			w.popAndLeave()
 			time.Sleep(aftermath) // the third reset after the same job would count as its delivery
 		}
@@ -73,17 +78,13 @@ func popPlainly(p *program) {
 	})
 }
 
-// startWorkers returns nil if the queues are not protected.
+// startWorkers returns nil if the feature level is still too low for the plan's queues.
 func (p *program) startWorkers() *workers {
-	if !p.plan.redelivers() || !p.hasDeliveries.Load() {
+	if p.plan.queues == workload.SortedSets && !p.isUpgraded.Load() {
 		return nil
 	}
-	return p.newWorkers()
-}
-
-func (p *program) newWorkers() *workers {
-	o := p.net.workloadOptions(workersPace)
-	return &workers{program: p, Workers: workload.StartWorkers(strings.ReplaceAll(p.name, " ", "-"), o, rand.New(rand.NewPCG(rand.Uint64(), 0)))}
+	name, rng := strings.ReplaceAll(p.name, " ", "-"), rand.New(rand.NewPCG(rand.Uint64(), 0))
+	return &workers{program: p, Workers: workload.StartWorkers(name, p.plan.queues, p.net.workloadOptions(workersPace), rng)}
 }
 
 // removeBusyNode is a trial, because amid faults another node's failure nearly always excuses a
@@ -176,18 +177,13 @@ func (w *workers) describe(arrivals []workload.Arrival) string {
 }
 
 // holdsNoJobs looks into the leader's store. Other checkers compare the replicas.
-func (w *world) holdsNoJobs() (left error) {
-	var store *bitcask.Store
-	if m := w.leader(); m != nil {
-		if p := m.process.Load(); p != nil {
-			store = p.store()
-		}
-	}
+func (w *workers) holdsNoJobs() (left error) {
+	store := w.leadersStore()
 	if store == nil {
 		return errors.New("nobody leads")
 	}
 	look := func(key []byte, _ bitcask.Item) {
-		if strings.HasPrefix(string(key), keyspace.Deliveries) || strings.HasPrefix(string(key), strings.TrimSuffix(workload.ProtectedQueues, "*")) {
+		if strings.HasPrefix(string(key), keyspace.Deliveries) || strings.HasPrefix(string(key), w.Namespace()) {
 			left = fmt.Errorf("the leader has %q", key)
 		}
 	}
@@ -201,7 +197,7 @@ func (w *world) holdsNoJobs() (left error) {
 const reconnectTime = 2 * time.Second
 
 // failed reports whether a node may have been unable to confirm or renew a delivery.
-func (w *workers) failed(node int, from, to time.Time) bool {
+func (w *world) failed(node int, from, to time.Time) bool {
 	own := allNodes
 	if node != anyNode {
 		own = w.machines[node].only()

@@ -338,6 +338,7 @@ func dieAfterSpeaking(m *machine) func() {
 }
 
 func resetConnections(m *machine) func() {
+	m.faultCounts.reset.note()
 	for _, other := range m.w.machines {
 		m.w.net.Reset(other.addr, m.addr)
 		m.w.net.Reset(m.addr, other.addr)

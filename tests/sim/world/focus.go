@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/tests/internal/workload"
+	"github.com/raftcask/raftcask/tests/sim/goruntime"
 	"github.com/raftcask/raftcask/tests/sim/report"
 )
 
@@ -92,7 +93,9 @@ func (p *plan) chooseChanges() {
 	if p.upgrade { // few plans have one
 		period = 3
 	}
-	p.trials.rollout = p.mayRollOut() && run.of("rollout of a setting", period)
+	if p.focus != onCommands && run.of("rollout of a setting", period) {
+		p.trials.rollout, p.queues = true, workload.NamedLists
+	}
 }
 
 func (p *plan) setVoters(n int) {
@@ -133,6 +136,7 @@ func (p *plan) choosePrograms(rng *rand.Rand) {
 		p.chooseLongLeases(rng)
 	}
 	p.trials = newTrials(p).only(uint64(run))
+	p.trials.absences = run.of("absences", 3) && p.voters >= 3 && goruntime.Exact()
 	if run.of("lasting faults", 4) {
 		p.lastingTime = 2 * serveTime
 	}

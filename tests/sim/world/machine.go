@@ -15,7 +15,6 @@ import (
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
-	"github.com/raftcask/raftcask/internal/rig/checklist"
 	"github.com/raftcask/raftcask/internal/server"
 	"github.com/raftcask/raftcask/internal/sys/host"
 	"github.com/raftcask/raftcask/internal/sys/network/simnet"
@@ -47,6 +46,7 @@ type machine struct {
 	process atomic.Pointer[process] // nil while none runs
 	holds   atomic.Int32            // no process starts while there are any
 	freezes atomic.Int32
+	thaws   atomic.Int32           // so far
 	ahead   atomic.Int64           // how far the wall clock is ahead, ns
 	leaving atomic.Bool            // the node is no member, or will soon be none
 	ballot  atomic.Pointer[ballot] // the last one that was synced
@@ -86,7 +86,7 @@ func newMachine(w *world, index int) *machine {
 	if w.plan.upgrade {
 		m.settings.maxLevel--
 	}
-	m.settings.redeliver = w.plan.redelivers() && !w.plan.trials.rollout
+	m.settings.redeliver = w.plan.queues == workload.NamedLists && !w.plan.trials.rollout
 	w.net.Name(m.hostName(), m.addr)
 	m.holds.Store(1) // until the operator starts it
 	m.ahead.Store(int64(upTo(200 * time.Millisecond)))
@@ -193,15 +193,14 @@ func (p *process) configLocked() server.Config {
 	if p.settings.shipped {
 		cfg.Limits.SnapshotBytes, cfg.Limits.TrailingBytes, cfg.Engine.SegmentBytes, cfg.LeaderWait = 0, 0, 8<<20, shippedLeaderWait
 	}
-	queues := workload.ProtectedQueues
 	if plan.checklist {
 		p.w.security.configure(&cfg, address(sentinelPort))
 		server.OptionalOf(&cfg).TLS = plan.seed%3 == 0 // each connection then begins as one without TLS
-		queues += "," + checklist.Redeliver
 	}
 	if p.settings.redeliver {
-		*server.RedeliverOf(&cfg) = must(redeliver.ParsePatterns(queues))
+		*server.RedeliverOf(&cfg) = must(redeliver.ParsePatterns(workload.NamedQueues))
 	}
+	*server.AtMostOnceOf(&cfg) = must(redeliver.ParsePatterns(exemptKeys))
 	if plan.hostNames {
 		cfg.Peer.Advertise = fmt.Sprint(p.hostName(), ":", peerPort)
 	}
@@ -324,6 +323,7 @@ func (m *machine) freeze() (thaw func()) {
 	set(goruntime.Frozen)
 	return func() {
 		if m.freezes.Add(-1) == 0 {
+			m.thaws.Add(1)
 			set(goruntime.Running)
 		}
 	}

@@ -42,6 +42,7 @@ type plan struct {
 	commands  []command
 	programs  []kind
 	traffic   []string
+	queues    workload.Queues // of the workers in deliveries.go
 	care      care
 	trials    trials
 	capacity  capacity
@@ -52,6 +53,7 @@ func newPlan(seed uint64) plan {
 	p := broadPlan(seed % report.Broad)
 	p.checklist = choosesChecklist(seed)
 	p.secret = p.secret || p.checklist
+	p.queues = workload.AllQueues[p.seed/12%uint64(len(workload.AllQueues))] // each focus meets each kind
 	if p.focus = focusOf(seed % report.Bare); p.focus != broad {
 		p.narrow()
 		p.chooseChanges()
@@ -157,9 +159,6 @@ func (p *plan) timeMayBeLost() bool {
 		slices.ContainsFunc(p.faults, func(f fault) bool { return f.reboots })
 }
 
-// redelivers reports whether the nodes have --redeliver.
-func (p *plan) redelivers() bool { return p.checklist || p.focus == onPrograms || p.focus == onEtcd }
-
 // hasLoad reports whether a program overloads the cluster on purpose.
 func (p *plan) hasLoad() bool {
 	return slices.ContainsFunc(p.programs, func(k kind) bool { return k.name == slowScripts || k.name == greedyClient })
@@ -189,7 +188,7 @@ func (p *plan) String() string {
 			b.WriteString(", " + option.name)
 		}
 	}
-	fmt.Fprintf(&b, ", %v, %v, %v, %v; programs:", p.layout, p.capacity, p.trials, p.care)
+	fmt.Fprintf(&b, ", %v, %v, %v, %v, %v; programs:", p.queues, p.layout, p.capacity, p.trials, p.care)
 	for _, k := range p.programs {
 		fmt.Fprintf(&b, " %q", k.name)
 	}

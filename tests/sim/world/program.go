@@ -71,6 +71,8 @@ var focusedKinds = []kind{
 	{"dialogs", playDialogs},
 	plainPops,
 	{"lock line", contendInLine},
+	{"probes", countProbes},
+	{"visitors", visitAtRandom},
 }
 
 // program is a client on a computer of its own.

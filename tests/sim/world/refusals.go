@@ -78,12 +78,6 @@ func (w *world) conditionsSince(began time.Time) refusal.Conditions {
 	}
 }
 
-// mayGiveUp reports whether a command such as BLPOP may have waited for something but its element.
-func (w *world) mayGiveUp(began time.Time) bool {
-	was := w.conditionsSince(began)
-	return was.Trouble || was.FullMemory
-}
-
 // checkRefusal checks an error reply that has a cause. The caller sets what it knows of the case.
 func (w *world) checkRefusal(victim string, at *machine, what, text string, began time.Time, c refusal.Case) {
 	if c.Cause = refusal.CauseOf(text); c.Cause == refusal.None {

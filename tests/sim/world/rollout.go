@@ -1,20 +1,10 @@
 package world
 
 // Users switch --redeliver on by a rolling restart, often with an upgrade, while their workers are
-// busy. Meanwhile some nodes protect their pops and others do not. This is a trial, because amid
-// faults a pop without protection may lose its job.
+// busy. Meanwhile some nodes take the elements of a queue for jobs, and others for plain ones. This
+// is a trial, because amid faults a failure nearly always excuses a repeat.
 
-import (
-	"errors"
-	"time"
-)
-
-// mayRollOut reports whether the plan has --redeliver, and a change of the leader ends within
-// --leader-wait. After that time a pop gets UNKNOWN, and without protection its job may be lost.
-func (p *plan) mayRollOut() bool {
-	const tripsPerChange = 24 // with TLS, a new leader needs about half as many to serve all nodes
-	return p.redelivers() && p.hiccups == 0 && p.leaderWait >= 2*time.Second+tripsPerChange*p.trip
-}
+import "time"
 
 // rollOutRedelivery must lose and repeat no job. It reports whether the run can go on.
 func (w *world) rollOutRedelivery() bool {
@@ -25,7 +15,7 @@ func (w *world) rollOutRedelivery() bool {
 		return false
 	}
 	w.note("", "PHASE rollout of --redeliver")
-	workers := w.newTrial("rollout", 0).newWorkers()
+	workers := w.newTrial("rollout", 0).startWorkers()
 	defer workers.finish()
 	for _, m := range w.machines {
 		time.Sleep(upTo(4 * time.Second))
@@ -38,20 +28,9 @@ func (w *world) rollOutRedelivery() bool {
 			return false
 		}
 	}
-	if !w.await(jobArrives, "a pop raises the feature level", w.protectsPops) {
-		return false
-	}
 	w.reach(rolledOut)
-	time.Sleep(restTime) // pops that began without protection end
 	// These jobs must return now. After a third reset, one could count as delivered.
 	workers.popAndLeave()
 	workers.popAndLeave()
 	return true
-}
-
-func (w *world) protectsPops() error {
-	if !w.hasDeliveries.Load() {
-		return errors.New("the level is too low for --redeliver")
-	}
-	return nil
 }

@@ -93,8 +93,8 @@ func (s *sdkWorker) work(ctx context.Context) {
 }
 
 func (s *sdkWorker) pop(ctx context.Context) (name string, reply any, err error) {
-	if oneIn(2) {
-		_, job, err := s.process.db.BRPop(ctx, s.Queues()...)
+	if s.plan.queues != workload.SortedSets && oneIn(2) {
+		_, job, err := s.process.db.BRPop(ctx, s.Keys()...)
 		if err != nil {
 			return "BRPop", nil, err
 		}

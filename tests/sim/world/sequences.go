@@ -4,6 +4,7 @@ package world
 // in any order. It takes turns with a second writer, so model.Connection knows every reply.
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strconv"
@@ -22,6 +23,7 @@ type sequence struct {
 	own, other plain
 	model      *model.Connection
 	unsent     [][]string
+	unwatched  uint64 // an entry of the log from before the first open WATCH
 }
 
 func sendSequences(p *program) {
@@ -105,18 +107,30 @@ func (s *sequence) flush() (ok bool) {
 		}
 	}
 	s.unsent = nil
+	if !s.model.Watches() {
+		s.unwatched = s.progress.applied.Load()
+	}
+	began := time.Now()
 	replies, answered := s.own.pipeline(commands...)
 	if !answered {
 		return false
 	}
 	s.say("%v: %v", commands, replies)
 	for i, args := range commands {
-		if err := s.model.Explain(args, replies[i]); s.objects(rightSequences, err != nil, false) {
+		err := s.model.Explain(args, replies[i])
+		excuse := errors.Is(err, model.ErrNeedlessAbort) && (s.mayLackLog() || s.conditionsSince(began).Damage)
+		if s.objects(rightSequences, err != nil, excuse) {
 			s.object(rightSequences, "at %s: %v", s.own.addr, err)
 			return false
 		}
 	}
 	return true
+}
+
+// mayLackLog reports whether the leader's log may begin after an open WATCH.
+func (s *sequence) mayLackLog() bool {
+	store := s.leadersStore()
+	return store == nil || store.FirstIndex() == 0 || store.FirstIndex() > s.unwatched
 }
 
 func (s *sequence) writeBeside() (ok bool) {

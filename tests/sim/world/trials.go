@@ -2,8 +2,8 @@ package world
 
 // Amid faults, the canaries excuse much. A trial is a phase before the faults in which only one
 // thing goes wrong, so its checkers can ask for more: slow disks (slowdisks.go), a leader that half
-// fails (halffailures.go), overload (overload.go), the removal of a node (deliveries.go), and a
-// rolling restart that changes a setting (rollout.go).
+// fails (halffailures.go), overload (overload.go), the removal of a node (deliveries.go), a
+// rolling restart that changes a setting (rollout.go), and an absent node (absences.go).
 
 import (
 	"context"
@@ -32,6 +32,7 @@ type trials struct {
 	preferZone   bool
 	removal      bool
 	rollout      bool
+	absences     bool
 	slowDisks    slowness
 }
 
@@ -41,7 +42,7 @@ func newTrials(p *plan) (t trials) {
 	if p.voters < 3 || !goruntime.Exact() {
 		return t
 	}
-	t.removal = p.redelivers()
+	t.removal = p.focus == onPrograms
 	failures := []string{"", "", largePackets, largePackets, stutter}
 	if p.hostNames {
 		failures = []string{largePackets, stutter, noNames, noNames, newAddress}
@@ -62,8 +63,8 @@ func (t trials) only(turn uint64) trials {
 }
 
 func (t trials) String() string {
-	return fmt.Sprintf("slow disks %v, half failure %q, bulk writers %t, slow follower %t, removal %t, rollout %t",
-		t.slowDisks.sync, t.halfFailure, t.bulk, t.slowFollower, t.removal, t.rollout)
+	return fmt.Sprintf("slow disks %v, half failure %q, bulk writers %t, slow follower %t, removal %t, rollout %t, absences %t",
+		t.slowDisks.sync, t.halfFailure, t.bulk, t.slowFollower, t.removal, t.rollout, t.absences)
 }
 
 // runTrials reports whether the run can go on.

@@ -2,6 +2,7 @@ package world
 
 // A worker that asks again after a short timeout hides a lost wake-up. So the program in this file
 // mixes short waits with endless ones, and objects if an endless one sleeps beside an element.
+// A visitor objects to a timeout beside an element.
 
 import (
 	"fmt"
@@ -179,4 +180,22 @@ func (q *queue) close() {
 	all(q.leave...)()
 	q.producer.pipeline([]string{"DEL", q.key, q.key + "/done"})
 	q.producer.close()
+}
+
+// takeFromStock sends one waiter to a key that has an element. It may fail, but must not get nil.
+func (v *visitors) takeFromStock(m *machine, wait func()) {
+	q := &queue{
+		program: v.program, queueType: pick(queueTypes...), key: fmt.Sprint("awaited/stock/", rand.Uint64()),
+		producer: plain{net: v.net, addr: m.at(respPort)},
+	}
+	defer q.close()
+	if _, ok := q.producer.pipeline(q.command(q.create, 0), q.command(q.push, 0)); !ok {
+		return
+	}
+	wait()
+	args := q.command(pick(q.waits...), pick(10*time.Millisecond, time.Second, 3*time.Second))
+	e := q.producer.exchange(time.Minute, args...)
+	if e.ok() && v.objects(nilIsARead, e.reply == nil, false) {
+		v.object(nilIsARead, "%v at %s has got nil after %v, although its key has an element", args, m.name, e.took)
+	}
 }
