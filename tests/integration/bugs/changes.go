@@ -34,4 +34,5 @@ var changes = slices.Concat(
 	longChanges,
 	checkerChanges,
 	focusedChanges,
+	absenceChanges,
 )
