@@ -398,7 +398,7 @@ func (b *blocked) run(call command.Call) command.Reply {
 	c.arrive(time.Now(), calls, b.mode)
 	replies := attempt()
 	if c.untaken { // a longer outage is for retryAfter, which knows the command's timeout
-		replies = c.repeat(calls, &b.r.checked, replies, c.electionTime, attempt)
+		replies = c.repeat(calls, b.r.checked, replies, c.electionTime, attempt)
 	}
 	return replies[0]
 }
