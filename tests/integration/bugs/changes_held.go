@@ -37,7 +37,7 @@ var heldChanges = []change{
 	}},
 	// A node that stops answers half of a pipeline, which the client then sends again.
 	{"stop-cuts-a-pipeline", "transport/resp TestStoppingServerAnswersWhatHasArrived", `want ":1`, edits{
-		{"transport/resp/leave.go", `end := time.Now().Add(drainTime)`, `end := time.Now()`},
+		{"transport/resp/leave.go", `end := time.Now().Add(max(drainTime, c.srv.leaveTime))`, `end := time.Now()`},
 	}},
 	// A client that writes a long pipeline before it reads waits for the node, and the node for it.
 	{"long-pipeline-hangs", "transport/resp TestPipelineThatIsWrittenBeforeAnythingIsReadGetsAllReplies", `send: .*timeout`, edits{
