@@ -31,6 +31,7 @@ var changes = slices.Concat(
 	feedChanges,
 	etcdChanges,
 	heldChanges,
+	popChanges,
 	longChanges,
 	checkerChanges,
 	focusedChanges,
