@@ -19,7 +19,7 @@ import (
 // each mixed state.
 func TestBusyClusterRollsFromRelease012AndBack(t *testing.T) {
 	t.Parallel()
-	const protect = "--redeliver=" + workload.ProtectedQueues
+	const protect = "--redeliver=" + workload.NamedQueues
 	old, c := harness.Release(t, "0.12"), harness.NewCluster(t, 3, protect)
 	for _, n := range c.Nodes {
 		n.Program = old
@@ -30,7 +30,7 @@ func TestBusyClusterRollsFromRelease012AndBack(t *testing.T) {
 	awaitStatus(t, first, "feature level 7")
 	writers := harness.StartWriters(t, c, harness.WriterCount)
 	options := workload.Options{Addrs: c.Addrs(), Dial: new(net.Dialer).DialContext, Pace: 15 * time.Millisecond}
-	workers := workload.StartWorkers("rolling", options, rand.New(rand.NewPCG(seedtest.New(t), 0)))
+	workers := workload.StartWorkers("rolling", workload.NamedLists, options, rand.New(rand.NewPCG(seedtest.New(t), 0)))
 	t.Cleanup(workers.Stop)
 	workUnderBothLeaders := func() {
 		t.Helper()

@@ -27,9 +27,6 @@ const (
 	Password = "the-password-of-the-application"
 )
 
-// Redeliver has the patterns of docs/queues.md.
-const Redeliver = "queue:*,celery*,rq:queue:*"
-
 // rights are those of an application in docs/users.md.
 const rights = "+@all -@dangerous +info +role"
 
