@@ -83,6 +83,7 @@ var keptSeeds = map[string]uint64{
 	"a deposed leader's refusal keeps a member unready":    report.Bare + 836194330065,
 	"a restored node votes before gossip works":            report.Bare + 17,
 	"a new segment delays the end of a lease":              828479141761,
+	"a change of the users fails another user's command":   187,
 }
 
 func TestSeedGivesTheSameTrace(t *testing.T) {

@@ -4,7 +4,7 @@ package main
 var absenceChanges = []change{
 	// A node that thaws applies the writes of clients that have long gone on elsewhere.
 	{"thawed-node-writes-late", simulation, `given-up write`, edits{
-		{"internal/dispatch/abandoned.go", `q.InputAge+thawSlack >= since && c.hasClosed()`, `q.InputAge < 0`},
+		{"internal/dispatch/abandoned.go", `if c.Socket == nil {`, `if true {`},
 	}},
 	// A client that has closed its side gets no reply to a write that has had to wait.
 	{"half-close-ends-the-connection", simulation, `reader is answered`, edits{

@@ -44,6 +44,7 @@ func TestRefusalNeedsItsCause(t *testing.T) {
 		"full disks for a read":        {Case{Cause: FullDisks, OnlyReads: true}, Conditions{FullDisk: true, ReserveUsedUp: true}, false},
 		"full disks with a reserve":    {Case{Cause: FullDisks, OnlyDeletes: true}, Conditions{FullDisk: true}, false},
 		"damage on sound disks":        {Case{Cause: Damage}, outage, false},
+		"new users in an outage":       {Case{Cause: NewUsers}, outage, false},
 		"no cause":                     {Case{}, outage, false},
 	} {
 		if err := c.Check(c.Conditions); (err == nil) != c.right {

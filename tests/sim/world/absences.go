@@ -53,6 +53,19 @@ func visitAtRandom(p *program) {
 	}
 }
 
+// absences are the steps of the trial. After a short freeze, a follower still has its leader and
+// trusts its users, so nothing delays a write that has waited in its socket.
+var absences = []struct {
+	fault  string
+	leader bool
+	spread time.Duration // of the length
+}{
+	{"frozen", true, 10 * time.Second},
+	{"cut off", true, 10 * time.Second},
+	{"frozen", false, time.Second},
+	{"cut off", false, 10 * time.Second},
+}
+
 // tryAbsences needs the canaries. It reports whether the run can go on.
 func (w *world) tryAbsences() bool {
 	if !w.plan.trials.absences {
@@ -60,24 +73,23 @@ func (w *world) tryAbsences() bool {
 	}
 	v := w.newTrial("visitors", 0).newVisitors()
 	defer v.finish()
-	for i, name := range []string{"frozen", "cut off", "frozen", "cut off"} {
-		leader := w.awaitRest("a node is absent")
-		if leader == nil {
+	for _, a := range absences {
+		m := w.awaitRest("a node is absent")
+		if m == nil {
 			return false
 		}
-		m := leader
-		if i >= 2 {
-			m = leader.other()
+		if !a.leader {
+			m = m.other()
 		}
 		w.note("", "PHASE visitors of %s", m.name)
-		v.crowdAround(m, faultNamed(name))
+		v.crowdAround(m, faultNamed(a.fault), shortestFreeze+time.Second+upTo(a.spread))
 	}
 	return w.await(comesBack, "all nodes are ready after the absences", w.allReady)
 }
 
-func (v *visitors) crowdAround(m *machine, f fault) {
+func (v *visitors) crowdAround(m *machine, f fault, length time.Duration) {
 	const copies = 4
-	begin, length := time.Now().Add(2*time.Second), 3*time.Second+upTo(10*time.Second)
+	begin := time.Now().Add(2 * time.Second)
 	wait := func() { time.Sleep(time.Until(begin) + upTo(length)) }
 	var crowd sync.WaitGroup
 	for range copies {

@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -24,6 +25,7 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/network/simnet"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 	"github.com/raftcask/raftcask/tests/internal/workload"
+	"github.com/raftcask/raftcask/tests/sim/refusal"
 )
 
 // security is what nodes and clients need for the checklist's cluster. It is zero in a bare one.
@@ -72,7 +74,14 @@ func (s *security) withLogin(args []string) []string {
 
 // createUser creates the user of the programs, and gets the tokens for etcd's port.
 func (w *world) createUser() error {
-	if _, err := w.ask(w.anyMachine(), append(checklist.CreateUser("*"), "+etcd")...); err != nil {
+	m := w.anyMachine()
+	var writers sync.WaitGroup
+	defer writers.Wait()
+	if other := m.other(); other != m {
+		writers.Go(func() { w.writePaused(other) })
+		time.Sleep(time.Second)
+	}
+	if _, err := w.ask(m, append(checklist.CreateUser("*"), "+etcd")...); err != nil {
 		return err
 	}
 	c := dialGRPC(w.desk, w.anyMachine())
@@ -85,6 +94,18 @@ func (w *world) createUser() error {
 		a.etcdToken = login.Token
 	}
 	return nil
+}
+
+// writePaused lets a write of the user default wait for two seconds. Each node has salted that
+// user's password by itself, so the first change of the users must not be taken for a new password.
+func (w *world) writePaused(m *machine) {
+	if !w.send(m, "CLIENT", "PAUSE", "2000", "WRITE") {
+		return
+	}
+	_, err := w.ask(m, "DEL", "operator")
+	if w.objects(rightRefusals, err != nil && refusal.CauseOf(err.Error()) == refusal.NewUsers, false) {
+		w.violate(rightRefusals, "", "the user default has not changed, but %v", err)
+	}
 }
 
 // checkDenials objects if a node has denied the programs' user a command since its start. Most

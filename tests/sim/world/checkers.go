@@ -145,7 +145,7 @@ var (
 	jobComesOnce   = newChecker("job comes once", "A job comes twice only after a failure, or if its worker disconnects.")
 )
 
-const redelivered = "With `--redeliver`, a popped job reaches a worker or returns to its queue."
+const redelivered = "popped job reaches a worker or returns to its queue."
 
 // The checkers of zones.
 var (

@@ -98,8 +98,9 @@ func (v *visitors) writeTwice(open openRegister, m *machine, wait func()) {
 		return
 	}
 	wait()
-	sent, state := time.Now(), m.watchAbsence()
-	err := first.put(200*time.Millisecond+upTo(time.Second), "old")
+	sent, timeout := time.Now(), 200*time.Millisecond+upTo(time.Second)
+	state := m.watchAbsence(sent.Add(timeout + tickTime))
+	err := first.put(timeout, "old")
 	first.close()
 	if err == nil {
 		return
@@ -123,20 +124,18 @@ func (v *visitors) writeTwice(open openRegister, m *machine, wait func()) {
 // shortestFreeze is the time from which a node knows that it has stood still.
 const shortestFreeze = 2 * time.Second
 
-// watchAbsence tells why the node must drop a write that arrives now, and whose client soon leaves.
-// It tells "" if the manual allows the node to apply that write.
-func (m *machine) watchAbsence() <-chan string {
+// watchAbsence tells why the node must drop a write that arrives now, if its client's close arrives
+// by a given time. It tells "" if the manual allows the node to apply that write.
+func (m *machine) watchAbsence(closed time.Time) <-chan string {
 	why := make(chan string, 1)
-	frozen, leaderless, thaws := m.freezes.Load() > 0, m.knowsNoLeader(), m.thaws.Load()
+	frozenAt, leaderless := m.frozenAt.Load(), m.knowsNoLeader()
 	go func() {
-		for range shortestFreeze/tickTime + 1 {
+		for time.Now().Before(closed) || frozenAt != nil && time.Since(*frozenAt) < shortestFreeze {
 			time.Sleep(tickTime)
 			leaderless = leaderless && m.knowsNoLeader()
 		}
 		switch {
-		case m.thaws.Load() != thaws:
-			why <- ""
-		case frozen:
+		case frozenAt != nil && m.frozenAt.Load() == frozenAt:
 			why <- "was frozen"
 		case leaderless:
 			why <- "had no leader"

@@ -43,13 +43,13 @@ type machine struct {
 	name  string
 	addr  netip.Addr
 
-	process atomic.Pointer[process] // nil while none runs
-	holds   atomic.Int32            // no process starts while there are any
-	freezes atomic.Int32
-	thaws   atomic.Int32           // so far
-	ahead   atomic.Int64           // how far the wall clock is ahead, ns
-	leaving atomic.Bool            // the node is no member, or will soon be none
-	ballot  atomic.Pointer[ballot] // the last one that was synced
+	process  atomic.Pointer[process] // nil while none runs
+	holds    atomic.Int32            // no process starts while there are any
+	freezes  atomic.Int32
+	frozenAt atomic.Pointer[time.Time] // nil unless it is frozen
+	ahead    atomic.Int64              // how far the wall clock is ahead, ns
+	leaving  atomic.Bool               // the node is no member, or will soon be none
+	ballot   atomic.Pointer[ballot]    // the last one that was synced
 	// lastWords is told what the node sends, until it returns true.
 	lastWords   atomic.Pointer[func(data []byte) bool]
 	drive       drive
@@ -320,10 +320,11 @@ func (m *machine) freeze() (thaw func()) {
 		})
 	}
 	m.freezes.Add(1)
+	m.frozenAt.CompareAndSwap(nil, new(time.Now()))
 	set(goruntime.Frozen)
 	return func() {
 		if m.freezes.Add(-1) == 0 {
-			m.thaws.Add(1)
+			m.frozenAt.Store(nil)
 			set(goruntime.Running)
 		}
 	}
