@@ -84,6 +84,7 @@ var keptSeeds = map[string]uint64{
 	"a restored node votes before gossip works":            report.Bare + 17,
 	"a new segment delays the end of a lease":              828479141761,
 	"a change of the users fails another user's command":   187,
+	"a woken leader takes a revoked password":              22, // also: a write that Consul's client has given up comes late
 }
 
 func TestSeedGivesTheSameTrace(t *testing.T) {

@@ -19,8 +19,8 @@ import (
 // Queues says what Workers take their jobs from.
 type Queues string
 
-// Only NamedLists need a setting. A node takes the jobs of the others for plain elements, so a client
-// that leaves its reply unread may lose one.
+// Only NamedLists need a setting. A node takes the jobs of the others for plain elements, so a
+// client that leaves its reply unread may lose one.
 const (
 	NamedLists Queues = "named lists"
 	PlainLists Queues = "plain lists"

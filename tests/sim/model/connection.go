@@ -16,8 +16,8 @@ type Connection struct {
 	values  map[place]string
 	db      string
 	watched map[place]bool // true if the key was written after its first WATCH
-	// missing says that a missing key is watched, and needless that the last EXEC was aborted although
-	// no key was written.
+	// missing says that a missing key is watched, and needless that the last EXEC was aborted
+	// although no key was written.
 	missing, needless bool
 
 	inMulti, broken bool
@@ -31,8 +31,8 @@ func NewConnection() *Connection {
 	return &Connection{values: map[place]string{}, db: "0", watched: map[place]bool{}}
 }
 
-// ErrNeedlessAbort means that EXEC was aborted with a missing key watched, although no watched key was
-// written. Only a leader that has lost the log since the WATCH may do that. The model goes on.
+// ErrNeedlessAbort means that EXEC was aborted with a missing key watched, although no watched key
+// was written. Only a leader that has lost the log since the WATCH may do that. The model goes on.
 var ErrNeedlessAbort = errors.New("EXEC was aborted, although no watched key was written")
 
 // Watches reports whether any key is watched.

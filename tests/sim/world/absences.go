@@ -1,9 +1,10 @@
 package world
 
-// A node that was frozen or cut off for some seconds must guess what has happened meanwhile: whether
-// its clients have left, whether a queue is still empty, whether the users have changed. Visitors
-// look for wrong guesses (leavers.go, readers.go, logins.go and waiters.go). They are a program. But
-// few faults are long enough, so they also have a trial, in which they crowd around the absent node.
+// A node that was frozen or cut off for some seconds must guess what has happened meanwhile:
+// whether its clients have left, whether a queue is still empty, whether the users have changed.
+// Visitors look for wrong guesses (leavers.go, readers.go, logins.go and waiters.go). They are a
+// program. But few faults are long enough, so they also have a trial, in which they crowd around
+// the absent node.
 
 import (
 	"sync"

@@ -102,9 +102,11 @@ func (w *world) writePaused(m *machine) {
 	if !w.send(m, "CLIENT", "PAUSE", "2000", "WRITE") {
 		return
 	}
-	_, err := w.ask(m, "DEL", "operator")
-	if w.objects(rightRefusals, err != nil && refusal.CauseOf(err.Error()) == refusal.NewUsers, false) {
-		w.violate(rightRefusals, "", "the user default has not changed, but %v", err)
+	c := plain{net: w.desk.asOperator(), addr: m.at(respPort)}
+	defer c.close()
+	e := c.exchange(10*time.Second, "DEL", "operator")
+	if w.objects(rightRefusals, refusal.CauseOf(fmt.Sprint(e.reply)) == refusal.NewUsers, false) {
+		w.violate(rightRefusals, "", "%s has refused a write of default, who has not changed: %v", m.name, e.reply)
 	}
 }
 

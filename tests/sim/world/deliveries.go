@@ -1,9 +1,9 @@
 package world
 
 // Workers take jobs from lists or sorted sets, mostly without any setting. No fault excuses a lost
-// job. A job may come again only if the node that gave it out has failed, or that node's links have.
-// Slow disks, overload, slow workers, graceful restarts, removals and the death of other nodes are no
-// cause.
+// job. A job may come again only if the node that gave it out has failed, or that node's links
+// have. Slow disks, overload, slow workers, graceful restarts, removals and the death of other
+// nodes are no cause.
 
 import (
 	"errors"

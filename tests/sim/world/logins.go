@@ -1,7 +1,7 @@
 package world
 
-// Administrators create users, change their passwords and delete them, also during faults. Each user
-// is a register with one writer, and each verdict on a login is a read of that register.
+// Administrators create users, change their passwords and delete them, also during faults. Each
+// user is a register with one writer, and each verdict on a login is a read of that register.
 
 import (
 	"crypto/sha256"
@@ -15,8 +15,8 @@ import (
 	"github.com/raftcask/raftcask/tests/sim/refusal"
 )
 
-// userHistory has the changes of one user. The n-th gives the user the n-th password, or deletes the
-// user. None follows a deletion, or a change that was not acknowledged.
+// userHistory has the changes of one user. The n-th gives the user the n-th password, or deletes
+// the user. None follows a deletion, or a change that was not acknowledged.
 type userHistory struct {
 	name    string
 	changes []userChange
@@ -48,7 +48,8 @@ const administrators = 2
 func (v *visitors) administer() {
 	u := &userHistory{name: fmt.Sprint("member", rand.Uint32())}
 	for n := 0; !v.done.Load(); n++ {
-		// A node checks such a hash at once. Its own hashes would take most of a run's processor time.
+		// A node checks such a hash at once. Its own hashes would take most of a run's processor
+		// time.
 		args := []string{"ACL", "SETUSER", u.name, "on", "resetpass", fmt.Sprintf("#%x", sha256.Sum256([]byte(u.password(n)))), "~member/*", "+set"}
 		deletes := n > 0 && oneIn(4)
 		if deletes {
