@@ -17,7 +17,7 @@ func returnDelivery(tx Tx, id delivery.ID, version uint64) Reply {
 	if renewal.Version > version {
 		return NilArray()
 	}
-	value, popped, found := fetch(tx, id.Key())
+	value, _, found := fetch(tx, id.Key())
 	dropDelivery(tx, id)
 	if !found {
 		return NilArray()
@@ -32,13 +32,14 @@ func returnDelivery(tx Tx, id delivery.ID, version uint64) Reply {
 	if expired {
 		return NilArray()
 	}
-	places, givenUp := selectReturning(tx, &record, popped.Version, renewal.ValueLen > 0)
+	places := selectReturning(tx, &record, renewal.ValueLen > 0)
 	returnTo := returnToList
 	if record.Kind() == keyspace.SortedSet {
 		returnTo = returnToSortedSet
 	}
 	c.drains = true // the elements only move
 	returned := returnTo(tx, c, &record, places)
+	givenUp := len(record.Elements) - len(places)
 	return Array(Bulk(record.List), Int(int64(returned)), Int(int64(givenUp)))
 }
 
@@ -57,9 +58,9 @@ func openForReturn(tx Tx, record *delivery.Record) (c *collection, expired bool)
 	return c, record.ExpireAt <= tx.Now()
 }
 
-// selectReturning returns the places of the elements that were not given back, and have not reached
-// delivery.MaxResets. It notes their counts of resets.
-func selectReturning(tx Tx, record *delivery.Record, popped uint64, reset bool) (places []int, givenUp int) {
+// selectReturning returns the places of the elements that have not reached delivery.MaxResets, and
+// notes their counts of resets.
+func selectReturning(tx Tx, record *delivery.Record, reset bool) (places []int) {
 	key := delivery.ResetsKey(databaseOf(tx), record.List)
 	before, _, _ := fetch(tx, key)
 	resets := delivery.Resets(bytes.Clone(before))
@@ -71,17 +72,13 @@ func selectReturning(tx Tx, record *delivery.Record, popped uint64, reset bool) 
 		if reset {
 			count++
 		}
-		switch {
-		case wasGivenBack(tx, record.List, element, popped):
-		case count >= delivery.MaxResets:
-			givenUp++
-		default:
+		if count < delivery.MaxResets {
 			places = append(places, i)
 			resets = resets.Add(element, count)
 		}
 	}
 	saveResets(tx, key, before, resets)
-	return places, givenUp
+	return places
 }
 
 // returnToList pushes elements back at the end from which they came, and returns their number.

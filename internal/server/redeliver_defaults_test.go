@@ -193,6 +193,7 @@ func TestOnlyATokenIsReplacedByAnEqualOne(t *testing.T) {
 		cases := []struct{ key, element, pop, want string }{
 			{"one", "x", "LPOP one", "x"},
 			{"several", "x y", "LPOP several 2", "x y"},
+			{"equal", "x x x", "LPOP equal 2", "x x x x"},
 			{"long", long, "LPOP long", long + " " + long},
 			{"queue:named", "x", "LPOP queue:named", "x x"},
 			{"rq:queue:a", "x", "LPOP rq:queue:a", "x x"},
@@ -201,6 +202,8 @@ func TestOnlyATokenIsReplacedByAnEqualOne(t *testing.T) {
 			m.popAndLeave("RPUSH "+c.key+" "+c.element, c.pop)
 			m.do("RPUSH " + c.key + " " + c.element)
 		}
+		m.popAndLeave("RPUSH once x x x", "LPOP once 3")
+		m.do("RPUSH once x")
 		m.popAndLeave("ZADD set 1 x 2 y", "ZPOPMIN set 2")
 		m.do("ZADD set 3 x")
 		m.popAndLeave("RPUSH other x", "LPOP other")
@@ -210,7 +213,29 @@ func TestOnlyATokenIsReplacedByAnEqualOne(t *testing.T) {
 			r.wantList(0, c.key, c.want)
 		}
 		r.wantList(0, "other", "x")
+		r.wantList(0, "once", "x x x")
 		m.dial().send("ZRANGE set 0 -1 WITHSCORES").gets("y 2 x 3")
+	})
+}
+
+func TestTokenThatWasGivenBackIsNotDoubledWhateverFollows(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, forBulk, func(r *rack) {
+		r.moveApart(40 * time.Millisecond)
+		first := r.leader()
+		first.popAndLeave("RPUSH early a b c", "LPOP early 2")
+		first.popAndLeave("RPUSH late a b c", "LPOP late\r\nLPOP late")
+		first.do("RPUSH early a b")
+		r.kill(first)
+		second := r.leader()
+		second.do("RPUSH late a b")
+		second.do(`EVAL "for i = 1, 40000 do redis.call('rpush', KEYS[1], i) end" 1 bystander`)
+		r.start(first)
+		second.stop()
+		time.Sleep(2 * jobsAreBack)
+		r.wantList(0, "early", "c a b")
+		r.wantList(0, "late", "c a b")
+		r.wantNoDeliveries()
 	})
 }
 
@@ -319,5 +344,25 @@ func TestMemberOfASortedSetReturnsUnlessTheSDKHasIt(t *testing.T) {
 		if got := r.read(0, "ZRANGE set 0 -1"); got != "lost" {
 			r.t.Errorf("the set has %q", got)
 		}
+	})
+}
+
+func TestHugePopIsRefusedOnlyIfASmallerOneWouldWork(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it copies hundreds of megabytes")
+	}
+	t.Parallel()
+	large := func(cfg *Config) {
+		cfg.Engine.SegmentBytes, cfg.Engine.MaxValueBytes, cfg.ClientMemory = 256<<20, 64<<20, 1<<30
+	}
+	withRack(t, 1, large, func(r *rack) {
+		c, bytes := r.leader().dial(), 64<<20-8
+		c.send(fmt.Sprintf("*3\r\n$5\r\nRPUSH\r\n$4\r\nlist\r\n$%d\r\n%s", bytes, strings.Repeat("x", bytes))).gets(":1")
+		c.send("RPUSH list next").gets(":2")
+		c.send("LPOP list 2").gets("-ERR not applied: a pop may take less than 64 MiB")
+		if got := c.send("LPOP list").next(); len(got) != bytes {
+			r.t.Errorf("got %d bytes: %.100s", len(got), got)
+		}
+		r.wantList(0, "list", "next")
 	})
 }

@@ -18,6 +18,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
+	"slices"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
@@ -118,6 +119,9 @@ const scoreBytes = 8
 // shareBytes is the size from which a record takes in no further pop. Each one copies the record.
 const shareBytes = 4 << 10
 
+// MaxRecordBytes is the largest Size. With the record that it joins, it fits into a value.
+const MaxRecordBytes = 64<<20 - shareBytes
+
 // Kind returns the type of the record's key.
 func (r *Record) Kind() keyspace.Kind {
 	if r.Scores != nil {
@@ -128,7 +132,7 @@ func (r *Record) Kind() keyspace.Kind {
 
 // Encode returns the stored form.
 func (r *Record) Encode() []byte {
-	return r.appendElements(r.appendHeader(make([]byte, 0, r.size())))
+	return r.appendElements(r.appendHeader(make([]byte, 0, r.Size())))
 }
 
 // Join returns the stored form of an earlier record with the elements of r at its end. It returns
@@ -137,7 +141,7 @@ func (r *Record) Join(earlier []byte) (joined []byte, ok bool) {
 	if len(earlier) >= shareBytes || len(r.Resets) > 0 {
 		return nil, false
 	}
-	header := r.appendHeader(make([]byte, 0, len(earlier)+r.size()))
+	header := r.appendHeader(make([]byte, 0, len(earlier)+r.Size()))
 	elements, alike := bytes.CutPrefix(earlier, header)
 	if !alike {
 		return nil, false
@@ -145,11 +149,27 @@ func (r *Record) Join(earlier []byte) (joined []byte, ok bool) {
 	return r.appendElements(append(header, elements...)), true
 }
 
-// size estimates the length of the stored form.
-func (r *Record) size() int {
-	size := 16 + len(r.List) + scoreBytes*len(r.Scores)
+// Remove takes out the first element that equals the given one, and reports whether there was one.
+func (r *Record) Remove(element []byte) bool {
+	i := slices.IndexFunc(r.Elements, func(other []byte) bool { return bytes.Equal(other, element) })
+	if i < 0 {
+		return false
+	}
+	r.Elements = slices.Delete(r.Elements, i, i+1)
+	if r.Scores != nil {
+		r.Scores = slices.Delete(r.Scores, i, i+1)
+	}
+	if i < len(r.Resets) { // they refer to the stored form
+		r.Resets = slices.Concat(r.Resets[:i], r.Resets[i+1:])
+	}
+	return true
+}
+
+// Size returns at least the length of the stored form, if that is at most MaxRecordBytes.
+func (r *Record) Size() int {
+	size := 20 + len(r.List) + len(r.Resets) + scoreBytes*len(r.Scores)
 	for _, element := range r.Elements {
-		size += len(element) + 2
+		size += len(element) + 4
 	}
 	return size
 }

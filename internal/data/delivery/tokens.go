@@ -2,89 +2,164 @@ package delivery
 
 import (
 	"hash/maphash"
+	"slices"
 	"sync"
 )
 
 const (
 	// MaxTokenBytes is the length of the longest element that may be a token. It fits a UUID.
 	MaxTokenBytes = 64
-	// tokenSlots take 512 KiB together.
-	tokenSlots = 1 << 14
+	// MaxTokens and MaxTokenRecordBytes limit the records that may have tokens, because each token
+	// that is given back rewrites its record.
+	MaxTokens           = 32
+	MaxTokenRecordBytes = 4 << 10
+
+	// maxIndexed limits the index to about 16 MiB. It begins anew beyond that many tokens.
+	maxIndexed = 1 << 17
+	// maxEqual limits the deliveries in which the index knows one token.
+	maxEqual = 256
 )
 
 // Tokens keeps pools of tokens, such as semaphores, from growing when a node fails.
 //
 // A dead node cannot say whether the reply to a pop has left it. But if an equal element is pushed
 // to the same key afterwards, the popped one need not return: a token was given back then, and an
-// equal job runs anyway. A leader finds that out in two ways:
+// equal job runs anyway. So the push takes one such element out of its record, in the same entry.
 //
-//   - If it has evaluated the pop too, the push deletes the pop's record. That outlasts the leader.
-//   - Otherwise it remembers the push, and looks it up when the record is about to return.
-//
-// Elements share slots by their hash. One that is forgotten returns.
+// Tokens is the index by which a leader finds that record. It only gives hints: the caller reads
+// the record, and an element that the index lacks returns. All methods do nothing on a nil Tokens.
 type Tokens struct {
-	isJob func(key, element []byte) bool
-	seed  maphash.Seed
+	cfg  TokensConfig
+	seed maphash.Seed
 
-	mu    sync.Mutex // long commands run beside the proposer
-	slots []tokenSlot
+	mu      sync.Mutex // long commands run beside the proposer
+	term    uint64     // the index is that of this term
+	loaded  bool       // it has the records of earlier terms
+	count   int        // of the hashes in byID
+	byToken map[uint64][]ID
+	byID    map[ID][]uint64
 }
 
-type tokenSlot struct {
-	hash uint64
-	// pushedAfter is the index of an entry that was applied before the last push.
-	pushedAfter uint64
-	// pop is the delivery of a pop since that push, if popped is set.
-	pop    ID
-	popped bool
+// TokensConfig has what Tokens needs of its node.
+type TokensConfig struct {
+	// Term returns the term in which the node leads, or 0.
+	Term func() uint64
+	// Stored passes the node's records of up to MaxTokenRecordBytes to visit, the oldest first. It
+	// returns false if it cannot list them yet.
+	Stored func(visit func(ID, *Record)) bool
+	// IsJob reports whether an element is certainly no token.
+	IsJob func(key, element []byte) bool
 }
 
-// Token is an element of a list or a sorted set.
-type Token struct {
-	DB           int
-	Key, Element []byte
+// NewTokens returns the index of one node.
+func NewTokens(cfg TokensConfig) *Tokens {
+	return &Tokens{cfg: cfg, seed: maphash.MakeSeed(), byToken: map[uint64][]ID{}, byID: map[ID][]uint64{}}
 }
 
-// NewTokens returns the memory of one node. It ignores the elements for which isJob holds.
-func NewTokens(isJob func(key, element []byte) bool) *Tokens {
-	return &Tokens{isJob: isJob, seed: maphash.MakeSeed()}
+// MayHaveTokens reports whether the record is small enough for that.
+func (r *Record) MayHaveTokens() bool {
+	return len(r.Elements) <= MaxTokens && r.Size() <= MaxTokenRecordBytes
 }
 
-// NotePop notes a delivery that has only this element.
-func (t *Tokens) NotePop(token Token, id ID) {
-	t.update(token, func(slot *tokenSlot) { slot.pop, slot.popped = id, true })
-}
-
-// NotePush notes a push that follows the entry with an index. It returns the delivery that the push
-// ends, if there is one.
-func (t *Tokens) NotePush(token Token, applied uint64) (id ID, ends bool) {
-	t.update(token, func(slot *tokenSlot) {
-		id, ends = slot.pop, slot.popped
-		slot.pushedAfter, slot.popped = applied, false
-	})
-	return id, ends && !t.isJob(token.Key, token.Element)
-}
-
-// PushedSince reports whether the token was certainly pushed after the entry with an index.
-func (t *Tokens) PushedSince(token Token, index uint64) (pushed bool) {
-	t.update(token, func(slot *tokenSlot) { pushed = slot.pushedAfter >= index })
-	return pushed && !t.isJob(token.Key, token.Element)
-}
-
-// update passes the token's slot to change. It does nothing for a long element, or if t is nil.
-func (t *Tokens) update(token Token, change func(*tokenSlot)) {
-	if t == nil || len(token.Element) > MaxTokenBytes {
+// Add notes that the record of a delivery has the elements of r.
+func (t *Tokens) Add(id ID, r *Record) {
+	if t == nil || !r.MayHaveTokens() {
 		return
 	}
-	hash := (maphash.Bytes(t.seed, token.Key)+uint64(token.DB))*31 + maphash.Bytes(t.seed, token.Element)
+	for _, element := range r.Elements {
+		if len(element) <= MaxTokenBytes && !t.cfg.IsJob(r.List, element) {
+			t.followTerm()
+			t.add(t.hash(id.DB(), r.List, element), id)
+		}
+	}
+}
+
+func (t *Tokens) add(hash uint64, id ID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.slots == nil {
-		t.slots = make([]tokenSlot, tokenSlots)
+	if t.count >= maxIndexed {
+		t.clearLocked()
 	}
-	slot := &t.slots[hash%tokenSlots]
-	if slot.hash != hash {
-		*slot = tokenSlot{hash: hash}
+	if ids := t.byToken[hash]; len(ids) < maxEqual && !slices.Contains(ids, id) {
+		t.byToken[hash] = append(ids, id)
+		t.byID[id] = append(t.byID[id], hash)
+		t.count++
 	}
-	change(slot)
+}
+
+// Oldest returns the oldest delivery whose record may have an element.
+func (t *Tokens) Oldest(db int, key, element []byte) (id ID, found bool) {
+	if t == nil || len(element) > MaxTokenBytes {
+		return id, false
+	}
+	t.followTerm()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.count == 0 {
+		return id, false
+	}
+	ids := t.byToken[t.hash(db, key, element)]
+	if len(ids) == 0 {
+		return id, false
+	}
+	return ids[0], true
+}
+
+// Remove notes that the record which Oldest has returned lacks the element.
+func (t *Tokens) Remove(db int, key, element []byte, id ID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.removeLocked(t.hash(db, key, element), id)
+}
+
+// Forget notes that a delivery has ended.
+func (t *Tokens) Forget(id ID) {
+	if t == nil {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, hash := range t.byID[id] {
+		t.removeLocked(hash, id)
+		t.count--
+	}
+	delete(t.byID, id)
+}
+
+func (t *Tokens) removeLocked(hash uint64, id ID) {
+	ids := slices.DeleteFunc(t.byToken[hash], func(other ID) bool { return other == id })
+	if len(ids) == 0 {
+		delete(t.byToken, hash)
+		return
+	}
+	t.byToken[hash] = ids
+}
+
+func (t *Tokens) clearLocked() {
+	t.byToken, t.byID, t.count = map[uint64][]ID{}, map[ID][]uint64{}, 0
+}
+
+// followTerm gives a new leader the records that earlier ones have left. It reads them without the
+// lock.
+func (t *Tokens) followTerm() {
+	term := t.cfg.Term()
+	t.mu.Lock()
+	if term != t.term {
+		t.term, t.loaded = term, false
+		t.clearLocked()
+	}
+	loaded := t.loaded
+	t.loaded = true
+	t.mu.Unlock()
+	if loaded {
+		return
+	}
+	listed := t.cfg.Stored(t.Add)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.loaded = t.loaded && listed
+}
+
+func (t *Tokens) hash(db int, key, element []byte) uint64 {
+	return (maphash.Bytes(t.seed, key)+uint64(db))*31 + maphash.Bytes(t.seed, element)
 }

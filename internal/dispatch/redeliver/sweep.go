@@ -50,6 +50,7 @@ type Store interface {
 
 type record struct {
 	popped, renewed uint64 // versions; without a renewal they are equal
+	bytes           int    // of the record
 	age             time.Duration
 	retryAge        time.Duration // not 0 after a return has failed; such a record needs no more probes
 	list            listName
@@ -127,7 +128,7 @@ func (s *Sweeper) list() map[delivery.ID]record {
 				return command.Step{Stop: true}
 			}
 			if id, _, ok := delivery.IDOf(key); ok { // a renewal follows its record
-				records[id] = record{popped: cmp.Or(records[id].popped, m.Version), renewed: m.Version}
+				records[id] = record{popped: cmp.Or(records[id].popped, m.Version), renewed: m.Version, bytes: cmp.Or(records[id].bytes, m.ValueLen)}
 			}
 			return command.Step{}
 		})

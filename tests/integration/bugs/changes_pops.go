@@ -12,11 +12,11 @@ var popChanges = []change{
 	}},
 	// A token returns although its holder has given it back to the next leader.
 	{"pool-gains-tokens", "internal/server TestPoolNeitherGainsNorLosesATokenWhileNodesAreKilled", `the pool has`, edits{
-		{"internal/data/delivery/tokens.go", `slot.pushedAfter >= index`, `false`},
+		{"internal/data/delivery/tokens.go", `listed := t.cfg.Stored(t.Add)`, `listed := true`},
 	}},
-	// A push leaves the record of its token to the next leader, which does not know of the push.
+	// A push leaves its token in the record.
 	{"push-ends-no-delivery", "internal/server TestPoolNeitherGainsNorLosesATokenWhileNodesAreKilled", `the pool has`, edits{
-		{"internal/data/delivery/tokens.go", `ends && !t.isJob(token.Key, token.Element)`, `false`},
+		{"command/list_delivery_tokens.go", `if tokens == nil {`, `if true {`},
 	}},
 	// A token stays unconfirmed as long as a job, and returns after a reset.
 	{"token-is-treated-as-a-job", "internal/server TestTokenThatItsClientHasDoesNotReturn", `pool in database 0 has`, edits{
