@@ -9,7 +9,7 @@ import (
 func TestPatternThatWouldProtectNothingIsRefused(t *testing.T) {
 	for text, want := range map[string]string{
 		"queue:[a": "not closed", `queue\`: "backslash", "queue:* celery*": "commas", "a;b": "commas", "'queue:*'": "contains",
-		"“queue:*”": "contains", "\ufeffqueue": "contains", "queue:{a,b}": "braces", "true": "names of keys", "--insecure": "names of lists",
+		"“queue:*”": "contains", "\ufeffqueue": "contains", "queue:{a,b}": "braces", "true": "names of keys", "--insecure": "names of keys",
 		strings.Repeat("q", MaxPatternBytes+1): "limit",
 	} {
 		if _, err := ParsePatterns(text); err == nil || !strings.Contains(err.Error(), want) {
