@@ -2,7 +2,11 @@ package server
 
 // The rows of the table of costs.
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
+)
 
 // costRow is a request of a real program. Its steps are written as costClient.send explains.
 type costRow struct {
@@ -68,14 +72,13 @@ var costRows = []costRow{
 	{name: "long script, then GET and INCR of its key", steps: steps(longScript, "GET report", "INCR report"), heavy: true, change: computeSlowly},
 
 	{name: "Sidekiq: push a job", steps: steps("MULTI;SADD queues default;LPUSH queue:default {300};EXEC")},
-	{name: "Sidekiq: take a job", queue: "<*|LPUSH queue:default {300};_;>", steps: steps("BRPOP queue:critical queue:default 2")},
-	{name: "Sidekiq: take a job, with redelivery", queue: "<*|LPUSH queue:default {300};_;>", steps: steps("BRPOP queue:default 2"), change: protectQueues},
+	{name: "Sidekiq: take a job", queue: "<*|LPUSH queue:default {300};_;>", steps: steps("BRPOP queue:critical queue:default 2"), change: asJobs},
 	{
-		name: "Celery: take and acknowledge a job", queue: "<*|LPUSH celery {900};_;>",
+		name: "Celery: take and acknowledge a job", queue: "<*|LPUSH celery {900};_;>", change: asJobs,
 		steps: steps("BRPOP celery 1", "MULTI;ZADD unacked_index ^ tag#;HSET unacked tag# {900};EXEC", "MULTI;ZREM unacked_index tag#;HDEL unacked tag#;EXEC"),
 	},
 	{
-		name: "RQ: take and start a job", data: steps("HSET rq:job:# data {300} status queued"), queue: "RPUSH rq:queue <*|id@ >",
+		name: "RQ: take and start a job", data: steps("HSET rq:job:# data {300} status queued"), queue: "RPUSH rq:queue <*|id@ >", change: asJobs,
 		steps: steps("BLPOP rq:queue 405", "HGETALL rq:job:#", "MULTI;HSET rq:job:# status started;HSET rq:worker:% job #;EXPIRE rq:worker:% 480;EXEC"),
 	},
 	{name: "LPUSH, then BRPOP", steps: steps("LPUSH q:% {300};BRPOP q:% 1")},
@@ -117,3 +120,6 @@ var costRows = []costRow{
 	{name: "Consul: list 3 keys", data: steps("<3|SET app/#/@ {200};_;>"), steps: steps("GET /v1/kv/app/#/?recurse")},
 	{name: "Consul: put, until a blocking query returns", data: oneKVKey, before: "&GET /v1/kv/app/#?index=", steps: steps("PUT /v1/kv/app/# ^{200}", "&")},
 }
+
+// asJobs makes a node treat the rows' filler as it treats the jobs of a library.
+func asJobs(cfg *Config) { cfg.redeliver, _ = redeliver.ParsePatterns("*") }
