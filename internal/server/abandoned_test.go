@@ -86,8 +86,16 @@ func (h *holding) wantInEtcd(key, want string) {
 
 func (h *holding) closeWrite(conns ...net.Conn) {
 	for _, conn := range conns {
-		h.must(conn.(interface{ CloseWrite() error }).CloseWrite())
+		h.must(closeWrite(conn))
 	}
+}
+
+func closeWrite(conn net.Conn) error {
+	half, ok := conn.(interface{ CloseWrite() error })
+	if !ok {
+		return fmt.Errorf("a %T has no halves", conn)
+	}
+	return half.CloseWrite()
 }
 
 func TestHTTPWriteThatTimedOutInAPartitionDoesNotUndoALaterOne(t *testing.T) {

@@ -169,7 +169,9 @@ func TestTokenThatItsClientHasDoesNotReturn(t *testing.T) {
 		m.leaveUnread("LPOP pool", "PING")
 		half := m.dial()
 		time.Sleep(2 * time.Second)
-		_ = half.send("LPOP pool").Conn.(interface{ CloseWrite() error }).CloseWrite()
+		if err := closeWrite(half.send("LPOP pool").Conn); err != nil {
+			r.t.Fatal(err)
+		}
 		half.gets("half")
 		late := m.dial().send("LPOP pool")
 		time.Sleep(time.Second)

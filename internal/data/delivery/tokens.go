@@ -9,9 +9,10 @@ import (
 const (
 	// MaxTokenBytes is the length of the longest element that may be a token. It fits a UUID.
 	MaxTokenBytes = 64
-	// MaxTokens and MaxTokenRecordBytes limit the records that may have tokens, because each token
-	// that is given back rewrites its record.
-	MaxTokens           = 32
+	// MaxTokens limits the elements of a record that may have tokens, because each token that is given
+	// back rewrites its record.
+	MaxTokens = 32
+	// MaxTokenRecordBytes limits its size.
 	MaxTokenRecordBytes = 4 << 10
 
 	// maxIndexed limits the index to about 16 MiB. It begins anew beyond that many tokens.

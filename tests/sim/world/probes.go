@@ -50,9 +50,11 @@ func (c *plain) popProbed(key string) (probed, ok bool) {
 		_, err = c.conn.Write(harness.Encode("LPOP", key))
 	}
 	reply := make([]byte, len(want))
-	for got, n := 0, 0; err == nil && got < len(reply); got += n {
+	for got := 0; err == nil && got < len(reply); {
+		var n int
 		n, err = c.conn.Read(reply[got:])
 		probed = probed || got == 0 && n == 1
+		got += n
 	}
 	return probed, err == nil && string(reply) == want
 }
