@@ -157,6 +157,13 @@ func (n *node) findDatabases(ctx context.Context, c *redis.Client, named bool) e
 		return err
 	}
 	n.databases, err = n.first.databases()
+	if err == nil && keys > 0 && n.database(n.options.DB) == nil { // the first key may have come after INFO
+		var later state
+		if later, err = readState(ctx, c); err != nil {
+			return err
+		}
+		n.databases, err = later.databases()
+	}
 	switch db := n.database(n.options.DB); {
 	case named:
 		n.databases = []*database{cmp.Or(db, &database{number: n.options.DB, keys: keys})}
