@@ -44,8 +44,8 @@ func TestRevokedUserWritesNothingThroughANodeThatIsBehind(t *testing.T) {
 		return nil
 	})
 	thief := harness.DialRedis(t, full.Resp)
-	if got := thief.Do("AUTH", "changed", "pw"); got != harness.OK {
-		t.Fatalf("the follower knows the new password: %v", got)
+	if got := thief.Do("AUTH", "changed", "pw"); got == harness.OK {
+		t.Fatal("the follower accepts the old password")
 	}
 	full.Machine.Heal()
 	c.WaitCaughtUp(full, time.Minute)
