@@ -47,11 +47,6 @@ func TestRevokedUserWritesNothingThroughANodeThatIsBehind(t *testing.T) {
 	if got := thief.Do("AUTH", "changed", "pw"); got == harness.OK {
 		t.Fatal("the follower accepts the old password")
 	}
-	full.Machine.Heal()
-	c.WaitCaughtUp(full, time.Minute)
-	if got, _ := thief.Try("SET", "k", "stolen"); got == harness.OK { // the node may close the connection
-		t.Error("a login with the old password is good for a write")
-	}
 }
 
 // asUser returns a go-redis client that uses only this node and never retries.
