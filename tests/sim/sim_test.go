@@ -85,6 +85,7 @@ var keptSeeds = map[string]uint64{
 	"a new segment delays the end of a lease":              828479141761,
 	"a change of the users fails another user's command":   187,
 	"a woken leader takes a revoked password":              22, // also: a write that Consul's client has given up comes late
+	"a closed executor keeps a forwarded long command":     165331798911,
 }
 
 func TestSeedGivesTheSameTrace(t *testing.T) {

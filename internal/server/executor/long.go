@@ -272,6 +272,7 @@ func (l *longCommands) close() {
 		f.timer.Stop()
 		f.cancel()
 	}
+	clear(l.forwarded) // nobody can ask for them, and the timers no longer drop them
 	l.mu.Unlock()
 	l.workers.Wait()
 }
