@@ -2,12 +2,10 @@ package client
 
 import (
 	"bufio"
-	"bytes"
 	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -406,44 +404,10 @@ func newClient(t testing.TB, nodes []*fakeNode, change ...func(*Options)) *Clien
 
 var waitFor = rig.Holds
 
-// checkLeaks fails the test if goroutines of this package still run after the test's other
-// clean-ups. Clean-ups run in reverse order, so call checkLeaks before the others are registered.
+// checkLeaks fails the test if goroutines of this package outlive it. The demo server never ends.
 func checkLeaks(t testing.TB) {
 	t.Helper()
-	before := goroutines()
-	t.Cleanup(func() {
-		deadline := time.Now().Add(time.Minute)
-		for {
-			var left []string
-			for id, stack := range goroutines() {
-				if _, ok := before[id]; !ok {
-					left = append(left, stack)
-				}
-			}
-			if len(left) == 0 {
-				return
-			}
-			if time.Now().After(deadline) {
-				t.Errorf("%d goroutines are left:\n%s", len(left), strings.Join(left, "\n\n"))
-				return
-			}
-			time.Sleep(5 * time.Millisecond)
-		}
+	rig.CheckLeaks(t, func(stack string) bool {
+		return strings.Contains(stack, "raftcask/client") && !strings.Contains(stack, "client/internal/demo")
 	})
-}
-
-func goroutines() map[string]string {
-	buf := make([]byte, 4<<20)
-	buf = buf[:runtime.Stack(buf, true)]
-	found := make(map[string]string)
-	for _, stack := range bytes.Split(buf, []byte("\n\n")) {
-		s := string(stack)
-		if !strings.Contains(s, "raftcask/client") || strings.Contains(s, "client/internal/demo") { // the demo server never ends
-			continue
-		}
-		if id, _, ok := strings.Cut(s, " ["); ok && !strings.Contains(s, "testing.tRunner") {
-			found[id] = s
-		}
-	}
-	return found
 }

@@ -1,13 +1,11 @@
 package transport
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -89,45 +87,12 @@ func short(t testing.TB) context.Context {
 	return ctx
 }
 
-// checkLeaks fails the test if goroutines of this package still run after the test's clean-up. A
-// test must call checkLeaks first, because clean-up functions run in reverse order.
+// checkLeaks fails the test if goroutines of this package or of raft outlive it.
 func checkLeaks(t testing.TB) {
 	t.Helper()
-	before := goroutines()
-	t.Cleanup(func() {
-		deadline := time.Now().Add(10 * time.Second)
-		for {
-			var left []string
-			for id, stack := range goroutines() {
-				ours := strings.Contains(stack, "transport.(*") || strings.Contains(stack, "raft.(*")
-				if _, old := before[id]; ours && !old && !strings.Contains(stack, "testing.tRunner") {
-					left = append(left, stack)
-				}
-			}
-			if len(left) == 0 {
-				return
-			}
-			if time.Now().After(deadline) {
-				t.Errorf("%d goroutines are left:\n%s", len(left), strings.Join(left, "\n\n"))
-				return
-			}
-			time.Sleep(5 * time.Millisecond)
-		}
+	rig.CheckLeaks(t, func(stack string) bool {
+		return strings.Contains(stack, "transport.(*") || strings.Contains(stack, "raft.(*")
 	})
-}
-
-// goroutines returns the stacks of all goroutines, by id. It must leave out none: a goroutine that
-// has not run yet shows nothing of what it will call.
-func goroutines() map[string]string {
-	buf := make([]byte, 4<<20)
-	buf = buf[:runtime.Stack(buf, true)]
-	found := make(map[string]string)
-	for _, stack := range bytes.Split(buf, []byte("\n\n")) {
-		if id, _, ok := strings.Cut(string(stack), " ["); ok {
-			found[id] = string(stack)
-		}
-	}
-	return found
 }
 
 // addressOf returns the address at which other nodes dial a peer.
