@@ -94,9 +94,10 @@ func TestLeaderWithoutAMajorityAnswersNoTransactionThatOnlyReads(t *testing.T) {
 	})
 }
 
-// meanSet returns the mean time of a SET on an open connection.
+// meanSet returns the mean time of a SET on an open connection. The simulated network varies its
+// delays, so the mean needs many samples to be exact to a small part of a near round trip.
 func (m *rackMachine) meanSet() time.Duration {
-	const sets = 20
+	const sets = 200
 	t := m.rack.t
 	conn, err := m.rack.client.Dial(t.Context(), m.ip.String()+":7379")
 	if err != nil {
