@@ -101,6 +101,9 @@ func (f *fleet) killLeadersDuringBacklogs(c *checklistCluster, celery []*queueRu
 	f.each("a break while Celery declares a queue", celery, func(q *queueRun) error {
 		return q.command(q.queueProgram.producer+" interrupted", os.Stderr).Run()
 	})
+	f.each("a frozen node at Celery's first connection", celery, func(q *queueRun) error {
+		return q.command(q.queueProgram.producer+" unanswered", os.Stderr).Run()
+	})
 }
 
 // TestEarlierVersionsRunTheirJobsAcrossAFailover uses the libraries of Debian 12, with the changes

@@ -1,5 +1,6 @@
 """The jobs of a Celery worker and, when run as a program, their producer. See queues_test.go."""
 import gc
+import itertools
 import os
 import queue
 import runpy
@@ -14,6 +15,7 @@ import redis
 from celery import Celery, chain, chord, group, signals
 from celery.backends.base import SyncBackendMixin
 from celery.backends.redis import RedisBackend
+from kombu.transport import virtual
 
 import work
 
@@ -121,6 +123,23 @@ def interrupted():
     assert app.connection().default_channel.client.llen("celery-unserved") == 1
 
 
+def unanswered():
+    """Sends a task whose process has not connected yet, and meets a frozen node first."""
+    connect, failures = virtual.Transport.establish_connection, [redis.TimeoutError()]
+
+    def connect_after_a_timeout(transport):
+        if failures:
+            raise failures.pop()
+        return connect(transport)
+
+    clock = itertools.count(step=app.conf.broker_transport_options["socket_timeout"])
+    with mock.patch.object(virtual.Transport, "establish_connection", connect_after_a_timeout), \
+            mock.patch("kombu.utils.functional.time", side_effect=clock):
+        part.apply_async(["a"], queue="celery-unanswered")
+    assert not failures
+    assert app.connection().default_channel.client.llen("celery-unanswered") == 1
+
+
 def check():
     for name in sys.stdin.read().split():
         meta = app.backend.get_task_meta(name)
@@ -155,4 +174,5 @@ def produce():
 
 
 if __name__ == "__main__":
-    {"restore": restore, "interrupted": interrupted, "check": check, "": produce}["".join(sys.argv[1:])]()
+    actions = {"restore": restore, "interrupted": interrupted, "unanswered": unanswered, "check": check, "": produce}
+    actions["".join(sys.argv[1:])]()
