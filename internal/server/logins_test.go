@@ -102,6 +102,17 @@ func TestRevokedPasswordWritesNothingThroughADeposedLeader(t *testing.T) {
 	})
 }
 
+func TestRevokedPasswordMonitorsNothingAtACutOffNode(t *testing.T) {
+	t.Parallel()
+	withHolding(t, func(h *holding) {
+		roles := h.roles()
+		roles[1].dial("ACL SETUSER app on >leaked ~* +@all", "AUTH app leaked")
+		h.cut(roles[1], false)
+		roles[0].dial().send("ACL SETUSER app resetpass >fresh").gets("+OK")
+		roles[1].dial("AUTH app leaked").send("MONITOR").gets("-CLUSTERDOWN")
+	})
+}
+
 func TestNodeThatLagsTakesNoRevokedPasswordOnAnyPort(t *testing.T) {
 	t.Parallel()
 	for port, refuses := range map[string]func(h *holding, m *rackMachine){
