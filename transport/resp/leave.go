@@ -98,14 +98,12 @@ func (c *session) nextCommandTime(first bool) time.Duration {
 	return 0
 }
 
-// closeWithReplies sends the last replies and the end of the stream in one packet. Otherwise the
-// client could send its next command between the two.
+// closeWithReplies sends the last replies and the end of the stream in one packet, or else at once.
+// The client could send its next command between the two.
 func (c *session) closeWithReplies() error {
-	uncork, ok := rawtcp.Cork(c.conn.Conn)
-	if !ok {
-		return nil // run flushes and closes
+	if uncork, ok := rawtcp.Cork(c.conn.Conn); ok {
+		defer uncork() // the end of TLS does not close the socket
 	}
-	defer uncork() // the end of TLS does not close the socket
 	if err := c.out.Finish(); err != nil {
 		return err
 	}

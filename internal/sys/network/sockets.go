@@ -2,6 +2,7 @@ package network
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/netip"
 	"slices"
@@ -166,6 +167,14 @@ type simulatedConn struct {
 
 // NetConn lets package rawtcp reach the connection itself.
 func (c *simulatedConn) NetConn() net.Conn { return c.Conn }
+
+// CloseWrite lets a node close its own side, as on a real socket.
+func (c *simulatedConn) CloseWrite() error {
+	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return errors.ErrUnsupported
+}
 
 func (c *simulatedConn) Close() error {
 	defer c.closed.Store(true)
