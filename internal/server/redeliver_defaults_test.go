@@ -241,6 +241,34 @@ func TestTokenThatWasGivenBackIsNotDoubledWhateverFollows(t *testing.T) {
 	})
 }
 
+func TestTokensThatWereGivenBackAreNotDoubledHoweverTheyMoved(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, forBulk, func(r *rack) {
+		r.moveApart(40 * time.Millisecond)
+		m := r.leader()
+		var many string
+		for i := range 40 {
+			many += fmt.Sprint(" token", i)
+		}
+		equal := strings.Repeat(" 1", 300)
+		cases := []struct{ key, tokens, pop, giveBack string }{
+			{"piped", many, "LPOP piped 20\r\nLPOP piped 20", "RPUSH piped" + many},
+			{"equal", equal, strings.TrimSpace(strings.Repeat("LMPOP 1 equal LEFT\r\n", 300)), "RPUSH equal" + equal},
+			{"inserted", " a b", "LPOP inserted", "LINSERT inserted BEFORE b a"},
+		}
+		for _, c := range cases {
+			m.popAndLeave("RPUSH "+c.key+c.tokens, c.pop)
+			m.do(c.giveBack)
+		}
+		time.Sleep(jobsAreBack)
+		for _, c := range cases {
+			if got, want := r.read(0, "LLEN "+c.key), fmt.Sprint(":", len(strings.Fields(c.tokens))); got != want {
+				r.t.Errorf("the length of %s is %s, want %s", c.key, got, want)
+			}
+		}
+	})
+}
+
 func TestElementOfAnAtMostOnceKeyNeverReturns(t *testing.T) {
 	t.Parallel()
 	exempt := func(cfg *Config) {

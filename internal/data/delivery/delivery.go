@@ -136,14 +136,16 @@ func (r *Record) Encode() []byte {
 }
 
 // Join returns the stored form of an earlier record with the elements of r at its end. It returns
-// false if that record is full, or if r has anything besides its elements that the record lacks.
+// false if that record is full, if it would get more than MaxTokens elements, or if r has anything
+// besides its elements that the record lacks. The size of r must not count: a later, smaller pop
+// would join, and its elements would return ahead of those of r.
 func (r *Record) Join(earlier []byte) (joined []byte, ok bool) {
 	if len(earlier) >= shareBytes || len(r.Resets) > 0 {
 		return nil, false
 	}
 	header := r.appendHeader(make([]byte, 0, len(earlier)+r.Size()))
 	elements, alike := bytes.CutPrefix(earlier, header)
-	if !alike {
+	if !alike || countStrings(elements)+len(r.Elements) > MaxTokens {
 		return nil, false
 	}
 	return r.appendElements(append(header, elements...)), true
@@ -290,15 +292,29 @@ func appendStrings(dst []byte, parts ...[]byte) []byte {
 	return dst
 }
 
+func cutString(b []byte) (part, rest []byte, ok bool) {
+	length, n := binary.Uvarint(b)
+	if n <= 0 || length > uint64(len(b)-n) {
+		return nil, nil, false
+	}
+	end := n + int(length)
+	return b[n:end:end], b[end:], true
+}
+
+func countStrings(b []byte) (count int) {
+	for ; len(b) > 0; count++ {
+		_, b, _ = cutString(b)
+	}
+	return count
+}
+
 func parseStrings(b []byte) (parts [][]byte, ok bool) {
 	for len(b) > 0 {
-		length, n := binary.Uvarint(b)
-		if n <= 0 || length > uint64(len(b)-n) {
+		var part []byte
+		if part, b, ok = cutString(b); !ok {
 			return nil, false
 		}
-		end := n + int(length)
-		parts = append(parts, b[n:end:end])
-		b = b[end:]
+		parts = append(parts, part)
 	}
 	return parts, true
 }

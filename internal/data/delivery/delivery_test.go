@@ -3,6 +3,7 @@ package delivery
 import (
 	"math"
 	"reflect"
+	"slices"
 	"testing"
 )
 
@@ -60,6 +61,12 @@ func TestOnlyAlikePopsJoinARecordThatHasRoom(t *testing.T) {
 	full := Record{List: list, Elements: [][]byte{make([]byte, shareBytes)}}
 	if _, joins := plain.Join(full.Encode()); joins {
 		t.Error("a full record takes in a further pop")
+	}
+	pop := Record{List: list, Elements: slices.Repeat([][]byte{make([]byte, MaxTokenBytes)}, 3)}
+	for stored, joins := pop.Encode(), true; joins; stored, joins = pop.Join(stored) {
+		if shared, err := ParseRecord(stored); err != nil || !shared.MayHaveTokens() {
+			t.Fatalf("%d tokens share a record: %v", len(shared.Elements), err)
+		}
 	}
 }
 

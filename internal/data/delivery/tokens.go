@@ -17,8 +17,8 @@ const (
 
 	// maxIndexed limits the index to about 16 MiB. It begins anew beyond that many tokens.
 	maxIndexed = 1 << 17
-	// maxEqual limits the deliveries in which the index knows one token.
-	maxEqual = 256
+	// maxEqual limits the deliveries in which the index knows one token, because it searches them.
+	maxEqual = 4096
 )
 
 // Tokens keeps pools of tokens, such as semaphores, from growing when a node fails.
