@@ -83,7 +83,7 @@ func (c *Client) tryPlainPops(ctx context.Context, calls []command.Call) (replie
 		return slices.Repeat([]command.Reply{command.NoLeader()}, len(calls)), false
 	case !protects:
 		return c.d.backend.Try(ctx, calls, &c.budget)
-	case t.Draining():
+	case t.Draining() && slices.ContainsFunc(calls, c.deliveries.MayTakeJob):
 		select { // the worker would connect to this node again
 		case <-c.from.Closing:
 		case <-ctx.Done():

@@ -5,8 +5,10 @@ package server
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -267,6 +269,49 @@ func TestTokensThatWereGivenBackAreNotDoubledHoweverTheyMoved(t *testing.T) {
 			}
 		}
 	})
+}
+
+// closedWithin waits, and looks for a close as the pool of redis-py does before each use.
+func (c rackConn) closedWithin(wait time.Duration) bool {
+	_ = c.SetReadDeadline(time.Now().Add(wait)) // fails only if the read does
+	_, err := c.in.Peek(1)
+	return !errors.Is(err, os.ErrDeadlineExceeded)
+}
+
+func TestGracefulStopFailsNoPopOfABusyClient(t *testing.T) {
+	t.Parallel()
+	for pop, fill := range map[string]string{
+		"LPOP pool": "RPUSH pool %d", "BLPOP pool 5": "RPUSH pool %d", "BRPOP pool 5": "LPUSH pool %d", "ZPOPMIN pool": "ZADD pool %d %[1]d",
+	} {
+		t.Run(pop, func(t *testing.T) {
+			t.Parallel()
+			withRack(t, 3, forBulk, func(r *rack) {
+				const tokens = 100
+				m := r.roles()[1]
+				for i := 1; i <= tokens; i++ {
+					m.do(fmt.Sprintf(fill, i))
+				}
+				var stopping sync.WaitGroup
+				defer stopping.Wait()
+				stopping.Go(func() {
+					time.Sleep(time.Second)
+					m.stop()
+				})
+				c, taken := m.dial(), 0
+				for ; !c.closedWithin(20 * time.Millisecond); taken++ {
+					want := fmt.Sprint(taken + 1)
+					if reply := c.send(pop).next(); !slices.Contains(strings.Fields(reply), want) {
+						r.t.Fatalf("pop %s got %q", want, reply)
+					}
+				}
+				_ = c.Close()
+				time.Sleep(jobsAreBack)
+				if next := r.read(0, pop); !slices.Contains(strings.Fields(next), fmt.Sprint(taken+1)) {
+					r.t.Errorf("after %d pops, the next one got %q", taken, next)
+				}
+			})
+		})
+	}
 }
 
 func TestElementOfAnAtMostOnceKeyNeverReturns(t *testing.T) {

@@ -28,6 +28,8 @@ type Conn struct {
 	askedAt    time.Time // The last pop arrived then.
 	resumedAt  time.Time // A pop last ended a silence of silenceTime then. A passed probe clears it.
 	polls      bool      // The client has polled for scheduled jobs.
+	tookJob    bool      // The last elements that it has got include a job.
+	tookPlain  bool      // They were plain. Both are false before the first ones.
 
 	// slow says that the client has gone on reading after a stall. So it was only busy, and would get
 	// the same large job again and again. Tracker.mu guards it.
@@ -202,6 +204,7 @@ func (c *Conn) endPop(j *job, calls []command.Call, replies []command.Reply) {
 		return
 	}
 	c.unrendered = append(c.unrendered, j)
+	c.tookJob, c.tookPlain = !plain, plain
 	if plain {
 		j.plain, j.prompt = true, time.Since(j.beganAt) < startTime
 		return

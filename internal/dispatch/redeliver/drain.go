@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/data/joblib"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -24,16 +26,36 @@ func (t *Tracker) Drain(ctx context.Context, slack time.Duration) {
 	t.draining.Store(true)
 	ctx, cancel := context.WithTimeout(ctx, stopTime+slack)
 	defer cancel()
-	t.awaitIdle(ctx)
+	t.awaitOpen(ctx)
 }
 
 // Draining reports whether the node must hand out no more jobs.
 func (t *Tracker) Draining() bool { return t.draining.Load() }
 
+// MayTakeJob reports whether a call is a pop that a draining node holds back. A library may drop a
+// job if the connection closes after it, and its workers pop again when a pop fails. Other pops run,
+// because they may be part of a job, which would fail with them.
+func (c *Conn) MayTakeJob(call command.Call) bool {
+	switch {
+	case !c.t.Covers(call):
+		return false
+	case c.tookJob, call.Spec.Script:
+		return true
+	case call.Spec.Name == "brpop" && !c.tookPlain: // as Sidekiq and Celery send
+		return true
+	}
+	for i := range call.Spec.KeysOf(call.Args) {
+		if key := call.Args[i]; joblib.RQJobPrefix(key) != nil || c.t.cfg.Patterns.Match(key) {
+			return true
+		}
+	}
+	return false
+}
+
 // Pause is Drain for a removal, which may still fail. So it holds pops back only for a while.
 func (t *Tracker) Pause(ctx context.Context, slack time.Duration) {
 	t.pausedUntil.Store(new(time.Now().Add(pauseTime + 2*slack)))
-	t.awaitIdle(ctx)
+	t.awaitOpen(ctx)
 }
 
 // Paused returns for how long the node must hand out no jobs because of Pause.
@@ -45,14 +67,19 @@ func (t *Tracker) Paused() time.Duration {
 	return max(time.Until(*until), 0)
 }
 
-func (t *Tracker) awaitIdle(ctx context.Context) {
-	for t.busy() && ctx.Err() == nil {
+// awaitOpen waits for the deliveries that have begun by now.
+func (t *Tracker) awaitOpen(ctx context.Context) {
+	t.mu.Lock()
+	open := slices.Clone(t.jobs)
+	t.mu.Unlock()
+	for t.busy(open) && ctx.Err() == nil {
 		wait.For(ctx, tick)
 	}
 }
 
-func (t *Tracker) busy() bool {
+func (t *Tracker) busy(jobs []*job) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return slices.ContainsFunc(t.jobs, func(j *job) bool { return !j.once }) // any node confirms the others
+	// Any node confirms a pop with a ticket.
+	return slices.ContainsFunc(jobs, func(j *job) bool { return j.state != over && !j.once })
 }
