@@ -36,6 +36,9 @@ type workers struct {
 	*workload.Workers
 	// unconfirmed has as keys the jobs of SDK workers that were killed, or closed amid faults.
 	unconfirmed sync.Map
+	// stalled is nil, or a leader that needed several slow syncs for one append. To the others its
+	// disk hangs, and it cannot follow its successor until the append has ended.
+	stalled *machine
 }
 
 // popPlainly has pollers of scheduled jobs, workers of RQ 2 and SDK workers, each in half of the
@@ -148,7 +151,9 @@ func (w *workers) mayRepeat(arrivals []workload.Arrival) bool {
 			return true
 		}
 	}
-	return !workload.Unexplained(arrivals, w.failed)
+	return !workload.Unexplained(arrivals, func(node int, from, to time.Time) bool {
+		return node != anyNode && w.machines[node] == w.stalled || w.failed(node, from, to)
+	})
 }
 
 // returnDelay is the most that slow disks add to the return of a job. docs/queues.md has the factors.

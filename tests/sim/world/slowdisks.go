@@ -80,6 +80,9 @@ func (w *world) slowDisks() bool {
 	}
 	s.checkLeader(leader, term)
 	s.end()
+	if workers != nil && !s.all && s.beganSegment(leader) {
+		workers.stalled = leader
+	}
 	workers.finish()
 	if s.all {
 		s.die() // in an idle cluster, the ticks of the lease clock wait for no other write
@@ -91,15 +94,18 @@ func (w *world) slowDisks() bool {
 	return w.await(comesBack, "all nodes are ready after the slow disks", w.allReady)
 }
 
-// excused reports whether packets are late, or whether the disks became slow just when a node began
-// a segment. A node puts that off once it has had a slow sync. A rotation that starts before then
-// may wait for a snapshot, and create its file much later.
+// excused reports whether packets are late, or whether any node began a segment.
 func (s *slowPhase) excused() bool {
+	return s.plan.hiccups > 0 || slices.ContainsFunc(s.machines, s.beganSegment)
+}
+
+// beganSegment reports whether the disks became slow just when a node began a segment. A node puts
+// that off once it has had a slow sync. A rotation that starts before then may wait for a snapshot,
+// and create its file much later.
+func (s *slowPhase) beganSegment(m *machine) bool {
 	began := time.Unix(0, s.began.Load())
-	return s.plan.hiccups > 0 || slices.ContainsFunc(s.machines, func(m *machine) bool {
-		from := began.Add(-5 * s.plan.syncTime)
-		return m.drive.seals.anyBetween(from, began.Add(s.sync)) || m.drive.segments.anyBetween(from, began.Add(4*s.sync))
-	})
+	from := began.Add(-5 * s.plan.syncTime)
+	return m.drive.seals.anyBetween(from, began.Add(s.sync)) || m.drive.segments.anyBetween(from, began.Add(4*s.sync))
 }
 
 // die leaves a lease without a holder, and watches it until its end. Its time must never run faster
