@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -193,4 +194,45 @@ func TestJobSurvivesAPopThatAProxyDeliversAfterAPartition(t *testing.T) {
 		time.Sleep(jobsAreBack)
 		r.wantList(0, "queue:a", "y")
 	})
+}
+
+// A pop waits at a node that is cut off, and its client times out. The proxy acknowledges the reply,
+// and TCP repeats the client's close only later.
+func TestJobSurvivesAPopThatOutlastsItsClientBehindAProxy(t *testing.T) {
+	t.Parallel()
+	const job = `{"class":"Job"}`
+	for name, c := range map[string]struct {
+		pop, then string
+		closeIn   time.Duration
+		left      string
+	}{
+		"the close follows the reply": {pop: "BRPOP queue:a 2", left: job},
+		"the close is late":           {pop: "BRPOP queue:a 2", closeIn: 6 * time.Second, left: job},
+		"a plain element":             {pop: "RPOP plain", closeIn: 6 * time.Second, left: job},
+		"the client pops again":       {pop: "BRPOP queue:a 2", then: "BRPOP queue:a 1"},
+		"the client has no timeout":   {pop: "BRPOP queue:a 0"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			withHolding(t, func(h *holding) {
+				roles, key := h.roles(), strings.Fields(c.pop)[1]
+				proxy := roles[1].dial("PING")
+				heal := h.cut(roles[1], false)
+				proxy.send(c.pop)
+				roles[0].do("LPUSH " + key + " '" + job + "'")
+				time.Sleep(8 * time.Second)
+				heal()
+				if reply := proxy.next(); !strings.HasSuffix(reply, job) {
+					h.t.Fatalf("the pop got %q", reply)
+				}
+				if c.then != "" {
+					proxy.send(c.then).next()
+				}
+				time.Sleep(c.closeIn)
+				_ = proxy.Close()
+				time.Sleep(jobsAreBack)
+				h.wantList(0, key, c.left)
+			})
+		})
+	}
 }

@@ -9,6 +9,9 @@ package redeliver
 // that end confirms nothing unless the socket is closed too (SessionEnded). A proxy passes both on,
 // so the reply to a pop that ends a long silence is probed, which lets the end arrive first.
 //
+// No probe helps if the pop came before the partition, and has waited here. TCP then repeats the end
+// at its own pace. So only a command or a long wait confirms the reply to a pop that is overdue.
+//
 // A machine that has forgotten a connection answers the reply with a reset. So does Jedis, after it
 // has read the job, and the kernel does not tell the two apart. Only the second kind may use up
 // delivery.MaxResets. So once a job has met a reset, the front end probes each further connection:
@@ -42,6 +45,8 @@ const (
 	rebootTime = time.Second
 	// silenceTime is less than a client's timeout plus the time until TCP repeats its pop.
 	silenceTime = 3 * time.Second
+	// overdueTime is less than what the libraries allow a reply beyond the timeout of its pop.
+	overdueTime = 2 * time.Second
 )
 
 // HasUnrendered reports whether a pop has taken a job since the last call of Rendered. Only jobs
@@ -104,6 +109,16 @@ func (c *Conn) SessionEnded(staysOpen func() bool) {
 
 // hasJustResumed reports whether the last pop may have been delayed by a network partition.
 func (c *Conn) hasJustResumed() bool { return time.Since(c.resumedAt) < maxProbeTime }
+
+// isOverdue reports whether the client may have given up waiting for the reply to its last pop.
+func (c *Conn) isOverdue(pop *command.Call) bool {
+	beyond := time.Since(c.askedAt) - overdueTime
+	if beyond < 0 {
+		return false
+	}
+	blocks := pop.Wait()
+	return blocks == nil || blocks.Timeout > 0 && beyond >= blocks.Timeout
+}
 
 // busy reports whether the client has just shown that it reads its jobs.
 func (c *Conn) busy() bool { return time.Since(c.readAt) < busyTime }

@@ -197,6 +197,7 @@ func (c *Conn) endPop(j *job, calls []command.Call, replies []command.Reply) {
 	j.needsProbe = !plain && (mayHaveDied || mayBeClosing || resets > 0)
 	j.lastChance = resets >= delivery.MaxResets-1
 	j.resets = nil
+	overdue := len(popped) > 0 && !j.once && c.isOverdue(call)
 	c.t.mu.Lock()
 	defer c.t.mu.Unlock()
 	if len(popped) == 0 {
@@ -204,9 +205,9 @@ func (c *Conn) endPop(j *job, calls []command.Call, replies []command.Reply) {
 		return
 	}
 	c.unrendered = append(c.unrendered, j)
-	c.tookJob, c.tookPlain = !plain, plain
+	c.tookJob, c.tookPlain, j.overdue = !plain, plain, overdue
 	if plain {
-		j.plain, j.prompt = true, time.Since(j.beganAt) < startTime
+		j.plain, j.prompt = true, !overdue && time.Since(j.beganAt) < startTime
 		return
 	}
 	j.list = string(list)
@@ -332,7 +333,7 @@ func (c *Conn) Close(ctx context.Context, end End) {
 		c.move(c.jobs[:c.answered], delivered, (*job).arrived)
 	case Closed:
 		c.move(c.jobs, over, func(j *job) bool { return !j.celery && j.arrived() && began.Sub(j.arrivedAt) >= doubtTime })
-		c.move(c.jobs, over, func(j *job) bool { return j.refused })
+		c.move(c.jobs, over, func(j *job) bool { return j.refused || j.overdue })
 		c.returnUnstarted()
 		c.returnDropped(ctx)
 		began = time.Now()

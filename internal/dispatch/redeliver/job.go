@@ -67,6 +67,7 @@ type job struct {
 	sharers    []delivery.ID // of the further pops; see delivery.Pop.Shared
 	plain      bool          // No element is a job.
 	prompt     bool          // They are plain, and came too soon for a client to time out.
+	overdue    bool          // The reply is so late that the client may have timed out; see absent.go.
 	list       string
 	celery     bool
 	polledID   []byte        // It is nil unless a poller has taken the job.
@@ -131,7 +132,7 @@ func (j *job) observe(p Progress, now time.Time) {
 // confirmable reports whether the leader must be told how the delivery has ended.
 func (j *job) confirmable() bool {
 	needed := startTime
-	mayBeDropped := j.celery || j.refused || j.rqStatus != nil
+	mayBeDropped := j.celery || j.refused || j.overdue || j.rqStatus != nil
 	if mayBeDropped && j.conn.t.Paused() == 0 {
 		needed = longStartTime
 	}
