@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // fakeTest records whether a test has failed, and runs its clean-up on demand.
@@ -27,7 +29,7 @@ func serveUntil(closed chan struct{}) { <-closed }
 func isServing(stack string) bool { return strings.Contains(stack, "rig.serveUntil") }
 
 func TestGoroutineThatOutlivesItsTestIsALeak(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		test, closed := &fakeTest{TB: t}, make(chan struct{})
 		defer close(closed)
 		CheckLeaks(test, isServing)
@@ -41,7 +43,7 @@ func TestGoroutineThatOutlivesItsTestIsALeak(t *testing.T) {
 }
 
 func TestLateGoroutineOfAnEarlierServerIsNoLeak(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
 		test, closed := &fakeTest{TB: t}, make(chan struct{})
 		CheckLeaks(test, isServing)
 		test.Cleanup(func() { close(closed) }) // the first server
