@@ -23,8 +23,13 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
-// leaveTime is how long a wait may stay with an unwell node.
-const leaveTime = 8 * time.Second
+const (
+	// leaveTime is how long a wait may stay with an unwell node.
+	leaveTime = 8 * time.Second
+	// linkStall is added on the slow link. A follower knows that it lags only when its late writes
+	// arrive, and those queue for seconds behind gossip, whose timing is random.
+	linkStall = 5 * time.Second
+)
 
 // unwell is a cluster with a follower that can be made unwell.
 type unwell struct {
@@ -59,6 +64,16 @@ func withUnwellFollower(t *testing.T, test func(u *unwell)) {
 				test(u)
 			}, oneSegment)
 		})
+	}
+}
+
+func (u *unwell) hasSlowLink() bool { return strings.HasSuffix(u.t.Name(), "slow_link") }
+
+// letWaitsLeave lets the time pass in which waits must leave the follower.
+func (u *unwell) letWaitsLeave() {
+	time.Sleep(leaveTime)
+	if u.hasSlowLink() {
+		time.Sleep(linkStall)
 	}
 }
 
@@ -175,7 +190,7 @@ func TestUnwellFollowerDelaysNoLockOfANewClient(t *testing.T) {
 		u.fallIll()
 		time.Sleep(leaveTime)
 		limit := promptly
-		if strings.HasSuffix(u.t.Name(), "slow_link") {
+		if u.hasSlowLink() {
 			limit += 300 * time.Millisecond // without waiters, the follower does not know that it lags
 		}
 		for range 6 {
@@ -263,7 +278,7 @@ func TestWatchesLeaveAnUnwellFollowerAndStayAway(t *testing.T) {
 		})
 		u.await("a watch waits at the follower", func() bool { return u.follower.node().Group().Feed().InUse() })
 		u.fallIll()
-		time.Sleep(leaveTime)
+		u.letWaitsLeave()
 		u.wantPrompt(&ages, 20*time.Second, 4*70)
 	})
 }
@@ -360,7 +375,7 @@ func TestSubscriberLeavesAnUnwellFollowerAndStaysAway(t *testing.T) {
 		})
 		u.wantPrompt(&ages, 3*time.Second, 10)
 		u.fallIll()
-		time.Sleep(leaveTime)
+		u.letWaitsLeave()
 		u.wantPrompt(&ages, 20*time.Second, 75)
 		if dials.Load() != 2 {
 			u.t.Errorf("the subscriber has connected %d times", dials.Load())
