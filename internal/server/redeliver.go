@@ -59,13 +59,23 @@ func (r *redelivery) start() {
 }
 
 // observe is an observer of the view.
-func (r *redelivery) observe(now time.Time, status *cluster.ClusterStatus) {
+func (r *redelivery) observe(now time.Time, status *cluster.ClusterStatus, quorum int) {
+	r.tracker.NoteContact(quorum > 0 && answeringVoters(status.Nodes) >= quorum)
 	r.tracker.SetLeadersKeepPolls(!slices.ContainsFunc(status.Nodes, dropsPolls))
 	r.tracker.SetLeadersKnowRQ(!slices.ContainsFunc(status.Nodes, ignoresRQ))
 	failed := r.failures.observe(now, status.Nodes)
 	if failed {
 		r.tracker.NoteFailure()
 	}
+}
+
+func answeringVoters(nodes []cluster.Status) (count int) {
+	for i := range nodes {
+		if role := nodes[i].Role; role != cluster.RoleUnreachable && role != cluster.RoleNonVoter {
+			count++
+		}
+	}
+	return count
 }
 
 // dropsPolls reports whether a node answers, and is of a release that keeps no polled jobs.

@@ -236,3 +236,25 @@ func TestJobSurvivesAPopThatOutlastsItsClientBehindAProxy(t *testing.T) {
 		})
 	}
 }
+
+// On slow disks every pop is late. But no partition has delayed the worker's close.
+func TestSlowDisksRepeatNoJobOfAWorkerThatDisconnects(t *testing.T) {
+	t.Parallel()
+	withSlowSyncsAnd(t, protectQueues, func(r *rack, delay func(syncTimes)) {
+		roles := r.roles()
+		roles[0].do("RPUSH queue:a a0 a1")
+		roles[0].do("RPUSH plain p0 p1")
+		delay(always(3 * time.Second))
+		for i, m := range roles[:2] {
+			for pop, want := range map[string]string{"BLPOP queue:a 0.1": "queue:a a", "LPOP plain": "p"} {
+				worker := m.dial("PING")
+				worker.send(pop).gets(fmt.Sprint(want, i))
+				_ = worker.Close()
+			}
+		}
+		delay(always(0))
+		time.Sleep(2 * jobsAreBack)
+		r.wantList(0, "queue:a", "")
+		r.wantList(0, "plain", "")
+	})
+}

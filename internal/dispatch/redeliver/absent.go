@@ -10,7 +10,8 @@ package redeliver
 // so the reply to a pop that ends a long silence is probed, which lets the end arrive first.
 //
 // No probe helps if the pop came before the partition, and has waited here. TCP then repeats the end
-// at its own pace. So only a command or a long wait confirms the reply to a pop that is overdue.
+// at its own pace. So only a command or a long wait confirms the reply to a pop that is overdue at a
+// node that was cut off. Slow disks and elections make pops late too, but they delay no close.
 //
 // A machine that has forgotten a connection answers the reply with a reset. So does Jedis, after it
 // has read the job, and the kernel does not tell the two apart. Only the second kind may use up
@@ -47,6 +48,9 @@ const (
 	silenceTime = 3 * time.Second
 	// overdueTime is less than what the libraries allow a reply beyond the timeout of its pop.
 	overdueTime = 2 * time.Second
+	// contactGap is more than the time between two calls of NoteContact, also while another node is
+	// silent. After a longer time the machine has stood still, and has received nothing.
+	contactGap = 3500 * time.Millisecond
 )
 
 // HasUnrendered reports whether a pop has taken a job since the last call of Rendered. Only jobs
@@ -118,6 +122,24 @@ func (c *Conn) isOverdue(pop *command.Call) bool {
 	}
 	blocks := pop.Wait()
 	return blocks == nil || blocks.Timeout > 0 && beyond >= blocks.Timeout
+}
+
+// NoteContact says whether a majority of the voters has just answered this node.
+func (t *Tracker) NoteContact(majority bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := time.Now()
+	if !majority || now.Sub(t.contactAt) > contactGap {
+		t.cutOffAt = now
+	}
+	t.contactAt = now
+}
+
+// wasCutOff reports whether the node may have been cut off after a time.
+func (t *Tracker) wasCutOff(after time.Time) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.cutOffAt.After(after) || time.Since(t.contactAt) > contactGap
 }
 
 // busy reports whether the client has just shown that it reads its jobs.

@@ -197,7 +197,7 @@ func (c *Conn) endPop(j *job, calls []command.Call, replies []command.Reply) {
 	j.needsProbe = !plain && (mayHaveDied || mayBeClosing || resets > 0)
 	j.lastChance = resets >= delivery.MaxResets-1
 	j.resets = nil
-	overdue := len(popped) > 0 && !j.once && c.isOverdue(call)
+	overdue := len(popped) > 0 && !j.once && c.isOverdue(call) && c.t.wasCutOff(c.askedAt)
 	c.t.mu.Lock()
 	defer c.t.mu.Unlock()
 	if len(popped) == 0 {

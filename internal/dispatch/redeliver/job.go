@@ -67,7 +67,7 @@ type job struct {
 	sharers    []delivery.ID // of the further pops; see delivery.Pop.Shared
 	plain      bool          // No element is a job.
 	prompt     bool          // They are plain, and came too soon for a client to time out.
-	overdue    bool          // The reply is so late that the client may have timed out; see absent.go.
+	overdue    bool          // The client may have timed out during a partition; see absent.go.
 	list       string
 	celery     bool
 	polledID   []byte        // It is nil unless a poller has taken the job.

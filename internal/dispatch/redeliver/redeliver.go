@@ -90,6 +90,8 @@ type Tracker struct {
 	reports    int    // that are on their way
 	reportedAt time.Time
 	failedAt   time.Time // see NoteFailure
+	contactAt  time.Time // the last call of NoteContact
+	cutOffAt   time.Time // the last one that has shown a gap in the contact
 }
 
 // New returns a tracker. The caller must call Run.

@@ -22,6 +22,14 @@ var popChanges = []change{
 	{"token-is-treated-as-a-job", "internal/server TestTokenThatItsClientHasDoesNotReturn", `pool in database 0 has`, edits{
 		{"internal/dispatch/redeliver/conn.go", `return c.t.IsJob(list, element)`, `return true`},
 	}},
+	// A close that a partition has delayed confirms the job of a client that has timed out.
+	{"late-close-confirms-a-job", "internal/server TestJobSurvivesAPopThatOutlastsItsClientBehindAProxy", `in database 0 has ""`, edits{
+		{"internal/dispatch/redeliver/absent.go", `return t.cutOffAt.After(after) || time.Since(t.contactAt) > contactGap`, `return false`},
+	}},
+	// Slow disks repeat the last job of each worker that disconnects.
+	{"slow-pop-counts-as-a-partition", "internal/server TestSlowDisksRepeatNoJobOfAWorkerThatDisconnects", `queue:a in database 0 has`, edits{
+		{"internal/dispatch/redeliver/conn.go", ` && c.t.wasCutOff(c.askedAt)`, ``},
+	}},
 	// Each pop in the second after a pause waits for a probe.
 	{"probes-go-on-after-a-pause", "internal/server TestWorkerIsProbedOnlyOnceAfterAPause", `took`, edits{
 		{"internal/dispatch/redeliver/absent.go", `c.resumedAt = time.Time{}`, ``},
