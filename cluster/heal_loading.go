@@ -15,8 +15,13 @@ import (
 // most to load. Restored nodes would form a majority meanwhile. So it sends them its saved
 // watermarks (heal_watermarks.go).
 
-// tellPause is well below the time that a restored node needs from its start to an election.
-const tellPause = 100 * time.Millisecond
+const (
+	// tellPause is well below the time that a restored node needs from its start to an election.
+	tellPause = 100 * time.Millisecond
+	// tellTimeout lets a request reach a distant node, which drops it after its deadline. Requests
+	// overlap, so that one to an old address does not delay the next.
+	tellTimeout = time.Second
+)
 
 // tellWhileLoading sends the saved watermarks to each node that they name, until stop is called.
 func (n *Node) tellWhileLoading() (stop func()) {
@@ -29,7 +34,8 @@ func (n *Node) tellWhileLoading() (stop func()) {
 	var tellers sync.WaitGroup
 	for _, id := range slices.Sorted(maps.Keys(saved.Of)) {
 		if id != n.ID() {
-			tellers.Go(func() { every(ctx, tellPause, func() { n.tellOnce(ctx, id, data) }) })
+			tell := func() { n.tellOnce(ctx, id, data) }
+			tellers.Go(func() { every(ctx, tellPause, func() { tellers.Go(tell) }) })
 		}
 	}
 	tellers.Go(func() {
@@ -49,7 +55,7 @@ func (n *Node) tellOnce(ctx context.Context, id string, request []byte) {
 	if err != nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, tellPause) // a slower dial goes on, for a later call
+	ctx, cancel := context.WithTimeout(ctx, tellTimeout) // a slower dial goes on, for a later call
 	defer cancel()
 	_, _ = n.cfg.Peers.Call(ctx, addr, Control, request) // the answer does not matter
 }

@@ -435,7 +435,10 @@ func TestRollbackLosesNoWriteIfAnOutageInterruptsTheElection(t *testing.T) {
 
 func TestNodeThatStillLoadsItsKeysLosesNoWrite(t *testing.T) {
 	t.Parallel()
-	for name, subnet := range map[string]byte{"same addresses": 0, "new addresses": 2} {
+	for name, c := range map[string]struct {
+		subnet    byte
+		roundTrip time.Duration
+	}{"same addresses": {}, "new addresses": {subnet: 2}, "distant nodes": {roundTrip: 300 * time.Millisecond}} {
 		t.Run(name, func(t *testing.T) {
 			withRack(t, 3, nil, func(r *rack) {
 				roles := r.roles()
@@ -447,7 +450,10 @@ func TestNodeThatStillLoadsItsKeysLosesNoWrite(t *testing.T) {
 				r.kill(whole, restored)
 				restored.disk = snapshot
 				for i, m := range r.machines {
-					m.ip = netip.AddrFrom4([4]byte{10, 0, subnet, byte(i + 1)})
+					m.ip = netip.AddrFrom4([4]byte{10, 0, c.subnet, byte(i + 1)})
+				}
+				if c.roundTrip > 0 {
+					r.moveApart(c.roundTrip)
 				}
 				whole.startSlowly(20 * time.Second)
 				time.Sleep(time.Second)
