@@ -1,4 +1,4 @@
-# golangci-lint v2.13.1 (pinned in the Makefile). An exclusion stands beside its reason.
+# golangci-lint v2.16.0 (pinned in the Makefile). An exclusion stands beside its reason.
 version: "2"
 
 run:
@@ -113,6 +113,13 @@ linters:
         linters: [errcheck]
         source: '\.\([\w.*\[\]]+\)'
         # A type assertion that panics fails its test, which is what it is for there.
+      - linters: [staticcheck]
+        text: 'SA1019: filippo\.io/age\.(ParseRecipients|GenerateX25519Identity) '
+        # Users' backups are encrypted to X25519 keys, which the successors of these functions refuse.
+      - linters: [staticcheck]
+        text: S1005
+        source: '_ = <-'
+        # errcheck demands this form where an error from a channel is dropped.
 
 formatters:
   enable:

@@ -183,7 +183,7 @@ func TestSnapshotDoesNotWaitForMerges(t *testing.T) {
 		t.Errorf("%d merges came to their end first", got)
 	}
 	to.stop() // otherwise Merge might continue with the new contents
-	<-merged
+	_ = <-merged
 }
 
 // FuzzStream: whatever bytes a store receives as a snapshot, it does not panic.

@@ -300,7 +300,7 @@ func TestStoreOpensAfterACheckpointFailed(t *testing.T) {
 		}
 		if merging {
 			reader.leave()
-			<-merged
+			_ = <-merged
 		}
 		c.Release()
 		killed := mem.KillClone()

@@ -210,8 +210,7 @@ func TestBatchThatNeverLeftIsSentAgain(t *testing.T) {
 		b.IncrBy("none", 1) // the fake node does not know INCRBY: a definite answer
 		b.Do("INCR", "n")
 		results, err := c.Run(context.Background(), &b)
-		var answer *ServerError
-		if !errors.As(err, &answer) {
+		if _, ok := errors.AsType[*ServerError](err); !ok {
 			t.Fatalf("got %v", err)
 		}
 		if _, err := results[1].Int(); err != nil {

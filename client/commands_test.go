@@ -201,7 +201,10 @@ func TestScanGoesThroughAllPages(t *testing.T) {
 		}
 	}
 	f.replies("SCAN", pages[0])
-	for range c.Scan(context.Background(), "") {
+	for _, err := range c.Scan(context.Background(), "") {
+		if err != nil {
+			t.Error(err)
+		}
 		break // Scan must stop when its caller stops
 	}
 }

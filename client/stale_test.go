@@ -44,7 +44,10 @@ func TestStaleReadsOnTheWire(t *testing.T) {
 		t.Errorf("got %q, %v", v, err)
 	}
 	before := f.count("RAFTCASK")
-	for range stale.Scan(ctx, "*") { // the fake node answers SCAN with an error
+	for _, err := range stale.Scan(ctx, "*") {
+		if err == nil {
+			t.Error("the fake node has answered SCAN")
+		}
 		break
 	}
 	if f.count("RAFTCASK") != before || f.count("SCAN") == 0 {

@@ -99,7 +99,7 @@ func TestListsAgreeWithTheServersTable(t *testing.T) {
 // TestRepeatedWritesDoNotDependOnTheValue: the second try would see what the first has written.
 func TestRepeatedWritesDoNotDependOnTheValue(t *testing.T) {
 	for name, s := range rows() {
-		for _, option := range strings.Fields("1 GET IFEQ IFNE IFREV") {
+		for option := range strings.FieldsSeq("1 GET IFEQ IFNE IFREV") {
 			r := newRequest(name, "k", "1", option, "1")
 			args := [][]byte{[]byte(name), []byte("k"), []byte("1"), []byte(option), []byte("1")}
 			if s.Arity > 0 && s.Arity < len(args) || strings.Contains(name, "EXPIRE") {

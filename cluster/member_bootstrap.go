@@ -9,8 +9,7 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
@@ -144,7 +143,7 @@ func compareFounders(x, y datadir.Founder) int { return strings.Compare(x.ID, y.
 // agreeFirst makes a set of the given members, and agrees to it. It returns nil if this node is no
 // longer free to do so.
 func (b *bootstrapper) agreeFirst(fresh []datadir.Founder) (*datadir.Founders, error) {
-	set := &datadir.Founders{ClusterID: uuid.NewString(), Members: fresh, Standbys: b.standbysAmong(fresh)}
+	set := &datadir.Founders{ClusterID: uuid.New().String(), Members: fresh, Standbys: b.standbysAmong(fresh)}
 	err := b.identity.Update(func(id *datadir.Identity) error {
 		if id.ClusterID != "" || id.Prepared != nil {
 			set = nil // another node's proposal has arrived meanwhile

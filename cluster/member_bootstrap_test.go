@@ -13,8 +13,7 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
@@ -584,7 +583,7 @@ func TestFounderThatLostItsDiskTakesItsPlace(t *testing.T) {
 	t.Parallel()
 	clustertest.InVirtualTime(t, func(t *testing.T) {
 		c := newTestCluster(t, nil)
-		set := &datadir.Founders{ClusterID: uuid.NewString()}
+		set := &datadir.Founders{ClusterID: uuid.New().String()}
 		var identities []*datadir.IdentityStore
 		for _, name := range []string{"n1", "n2", "n3"} {
 			identity, err := datadir.OpenIdentity(vfs.OS(), filepath.Join(c.dir, name), name)

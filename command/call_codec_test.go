@@ -11,7 +11,7 @@ import (
 
 func call(line string) Call {
 	var args [][]byte
-	for _, w := range strings.Fields(line) {
+	for w := range strings.FieldsSeq(line) {
 		args = append(args, []byte(w))
 	}
 	spec, _ := Find(args[0])

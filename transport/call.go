@@ -67,8 +67,7 @@ func (p *Peer) call(ctx context.Context, key linkKey, req []byte) ([]byte, error
 			break
 		}
 	}
-	var remote *RemoteError
-	if errors.As(err, &remote) {
+	if _, ok := errors.AsType[*RemoteError](err); ok {
 		return nil, err
 	}
 	return nil, fmt.Errorf("%s call to %s: %w", kind, addr, err)

@@ -22,7 +22,7 @@ jobs:
       # The scripts need Debian 12 and root. The Docker daemon runs inside, because tests mount Debian's /usr into their containers.
       - run: >-
           docker run --rm --init --privileged --cgroupns host -v /var/lib/docker -v /dev:/dev -v /tmp:/tmp -v "$PWD:$PWD" -w "$PWD"
-          golang:1.26-bookworm sh -ec 'git config --global safe.directory "*";
+          golang:1.27-bookworm sh -ec 'git config --global safe.directory "*";
           apt-get update -qq; apt-get install -y -qq --no-install-recommends docker.io; dockerd > /var/log/dockerd.log 2>&1 &
           ${{ inputs.script || '.ci/run' }}'
   macos:
@@ -34,7 +34,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
       - run: make test
   windows:
@@ -46,7 +46,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
       - run: choco install make --no-progress
       - run: make test-windows

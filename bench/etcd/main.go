@@ -1,6 +1,6 @@
 // Command etcd measures the port for etcd's API beside etcd itself, with the same client.
 //
-//	go run ./etcd -raftcask ../bin/raftcask -etcd ../bin/etcd-v3.7.4
+//	go run ./etcd -raftcask ../bin/raftcask -etcd ../bin/etcd-v3.7.5
 //
 // It runs three nodes of each system on loopback, and talks to the leader. The systems take turns,
 // round by round. With -move, it measures the pause of a move from etcd to raftcask.

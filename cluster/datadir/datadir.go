@@ -41,8 +41,7 @@ func LockOn(fs vfs.FS, dir string) (io.Closer, error) {
 	// The time makes the line unique, also in a container, where the rest never changes (Guard).
 	holder := fmt.Sprintf("process %d on host %q since %s", os.Getpid(), host, time.Now().UTC().Format(time.RFC3339Nano))
 	lock, err := fs.Lock(filepath.Join(dir, dirLock), holder)
-	var locked *vfs.LockedError
-	if errors.As(err, &locked) {
+	if locked, ok := errors.AsType[*vfs.LockedError](err); ok {
 		return nil, fmt.Errorf("%w: %s is held by %s; stop it first; a further node needs a directory of its own", bitcask.ErrLocked, dir, locked.Holder)
 	}
 	if err != nil {

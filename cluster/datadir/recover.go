@@ -9,8 +9,8 @@ import (
 	"math"
 	"path/filepath"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/bitcask"
@@ -245,7 +245,7 @@ func (o *offline) inspect() (*Recovery, error) {
 // then on none of its old peers accepts the node, and the node does not start before everything is
 // done.
 func (o *offline) foundCluster(r *Recovery) error {
-	r.ClusterID = uuid.NewString()
+	r.ClusterID = uuid.New().String()
 	err := o.identity.Update(func(id *Identity) error {
 		if id.Recovering {
 			r.ClusterID = id.ClusterID

@@ -9,8 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/bitcask"
@@ -160,7 +160,7 @@ func (c Computer) restoreInto(dir, nodeID string, fill func(fs vfs.FS, to string
 	// a node could start there and create an empty cluster.
 	if err := ids.Update(func(id *Identity) error {
 		id.name(nodeID)
-		id.ClusterID, id.Recovering = uuid.NewString(), true
+		id.ClusterID, id.Recovering = uuid.New().String(), true
 		return nil
 	}); err != nil {
 		return nil, err

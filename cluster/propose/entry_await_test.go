@@ -19,7 +19,7 @@ func TestWriteBehindALogThatHangsIsRefusedAndNotUnknown(t *testing.T) {
 			t.Errorf("the write has ended with %v", err)
 		}
 		r.release(nil)
-		<-neverStored
+		_ = <-neverStored
 	})
 }
 

@@ -102,7 +102,7 @@ func TestCollectionsShowNothingOfUndoneCommands(t *testing.T) {
 		if round%20 == 5 {
 			lost := callOf(db, randomCommand(rng)...)
 			r.setRefuse(raft.ErrNotLeader)
-			<-do(p, func(tx *Tx, _ int) { lost.Run(tx, nil) })
+			_ = <-do(p, func(tx *Tx, _ int) { lost.Run(tx, nil) })
 			r.setRefuse(nil)
 			p.SetTerm(1)
 			clustertest.Until(t, time.Minute, func() error { return <-do(p, func(*Tx, int) {}) }) // the loss may still refuse one

@@ -20,7 +20,7 @@ func (r *fakeRaft) ApplyLog(log raft.Log, timeout time.Duration) raft.ApplyFutur
 func notesOf(t *testing.T, p *Proposer, op func(*Tx)) string {
 	t.Helper()
 	var e *entry
-	<-do(p, func(tx *Tx, _ int) { e = tx.entry; op(tx) })
+	_ = <-do(p, func(tx *Tx, _ int) { e = tx.entry; op(tx) })
 	notes, err := note.Parse(e.notes)
 	must(t, err)
 	var texts []string

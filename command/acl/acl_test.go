@@ -30,10 +30,10 @@ func TestWhoMayDoWhat(t *testing.T) {
 		"allkeys +@all reset":               "no GET a; yes HELLO",
 	} {
 		user := set(t, New(""), "u", rules+" on").Find("u")
-		for _, line := range strings.Split(commands, "; ") {
+		for line := range strings.SplitSeq(commands, "; ") {
 			want, text, _ := strings.Cut(line, " ")
 			var args [][]byte
-			for _, word := range strings.Fields(text) {
+			for word := range strings.FieldsSeq(text) {
 				args = append(args, []byte(word))
 			}
 			spec, ok := command.Find(args[0])

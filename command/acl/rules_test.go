@@ -41,7 +41,7 @@ func TestRulesOfRedisAreAccepted(t *testing.T) {
 }
 
 func TestMisspeltRulesAreRefused(t *testing.T) {
-	for _, rule := range strings.Fields("+ - +@ +@nope -debgu +config|nope +xgroup|nope -select|0 +select| +config|get|x +nope|x +|x +@read|x") {
+	for rule := range strings.FieldsSeq("+ - +@ +@nope -debgu +config|nope +xgroup|nope -select|0 +select| +config|get|x +nope|x +|x +@read|x") {
 		if _, err := New("").Set("u", []string{rule}); err == nil {
 			t.Errorf("%s is accepted", rule)
 		}

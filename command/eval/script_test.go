@@ -352,9 +352,9 @@ func TestScriptHasTheRightsOfItsUser(t *testing.T) {
 	do(mem, "SET", "a", "1")
 	spec, _ := command.Find([]byte("eval"))
 	for source, want := range map[string]string{
-		"return redis.call('get', 'a')":                            `"1"`,
-		"return redis.call('get', 'b')":                            "(error) NOPERM ACL failure in script: no",
-		"redis.pcall('set', 'a', 2) return redis.call('get', 'a')": `"1"`,
+		"return redis.call('get', 'a')":                                                                   `"1"`,
+		"return redis.call('get', 'b')":                                                                   "(error) NOPERM ACL failure in script: no",
+		"redis.pcall('set', 'a', 2) return redis.call('get', 'a')":                                        `"1"`,
 		"return {redis.acl_check_cmd('get', 'a') and 1 or 0, redis.acl_check_cmd('del', 'a') and 1 or 0}": "1) (integer) 1\n2) (integer) 0",
 	} {
 		call := command.Call{Spec: spec, Args: [][]byte{[]byte("EVAL"), []byte(source), []byte("0")}}.By(command.Caller{User: "alice", Limited: true})

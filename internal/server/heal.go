@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"runtime"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -198,8 +199,8 @@ func open(ctx context.Context, cfg Config, last *Server, why restart) (*Server, 
 func (s *Server) awaitHealing(ctx context.Context, damage error) (_ datadir.Healing, err error) {
 	var closers []func() error
 	defer func() {
-		for i := len(closers) - 1; i >= 0; i-- {
-			_ = closers[i]() // nothing was written, and the next start reports a port that is still taken
+		for _, closer := range slices.Backward(closers) {
+			_ = closer() // nothing was written, and the next start reports a port that is still taken
 		}
 		s.serving.Wait()
 	}()

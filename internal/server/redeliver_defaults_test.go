@@ -349,7 +349,7 @@ func TestPipelineOfPopsSharesARecordAndLosesNoLargeElement(t *testing.T) {
 			r.wantList(0, "list", elements)
 
 			c := m.dial().send(pops)
-			for _, element := range strings.Fields(elements) {
+			for element := range strings.FieldsSeq(elements) {
 				c.gets(element)
 			}
 			time.Sleep(jobsAreBack)

@@ -250,7 +250,10 @@ func TestHolderReleasesAtTheNewLeader(t *testing.T) {
 
 // watch notes the events of keepSending, until it has had so many or the test ends.
 func (u *unwell) watch(db *client.Client, events int, ages *delays) {
-	for changes := range db.WatchKeys(u.ctx, []string{"k"}) {
+	for changes, err := range db.WatchKeys(u.ctx, []string{"k"}) {
+		if err != nil && u.ctx.Err() == nil {
+			u.t.Errorf("the watch has ended: %v", err)
+		}
 		for _, e := range changes.Events {
 			ages.noteSent(e.Value)
 		}

@@ -106,7 +106,7 @@ func TestRepeatedLockCallThatIsGivenUpDoesNotUnlock(t *testing.T) {
 	locked, canceled := ask(ctx, c), ask(hasty, connect(t, slow))
 	slow.Pause()
 	giveUp()
-	<-canceled
+	_ = <-canceled
 	must(c.Delete(ctx, "lock/earlier"))(t)
 	if err := <-locked; err != nil {
 		t.Fatal(err)

@@ -18,7 +18,7 @@ func inModule(t *testing.T, tests string) (failures string) {
 		t.Fatal(err)
 	}
 	for name, text := range map[string]string{
-		"go.mod":      "module github.com/raftcask/raftcask\ngo 1.26\n",
+		"go.mod":      "module github.com/raftcask/raftcask\ngo 1.27\n",
 		"p/p_test.go": "package p\nimport (\"os\"; \"testing\")\nvar seed = os.Getenv(\"RAFTCASK_SEED\")\n" + tests,
 	} {
 		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {

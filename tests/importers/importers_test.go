@@ -35,10 +35,10 @@ func TestImportingRaftcaskBreaksNoBuild(t *testing.T) {
 	for name, clients := range map[string][]string{
 		"older": {"go.etcd.io/etcd/client/v3 v3.5.21", "github.com/hashicorp/consul/api v1.29.4", "github.com/go-redis/redis/v8 v8.11.5"},
 		"usual": {"go.etcd.io/etcd/client/v3 v3.6.5", "github.com/hashicorp/consul/api v1.33.7", "github.com/redis/go-redis/v9 v9.18.0"},
-		"newer": {"go.etcd.io/etcd/client/v3 v3.7.4", "github.com/hashicorp/consul/api v1.34.5", "github.com/redis/go-redis/v9 v9.23.0"},
+		"newer": {"go.etcd.io/etcd/client/v3 v3.7.5", "github.com/hashicorp/consul/api v1.35.0", "github.com/redis/go-redis/v9 v9.24.1"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			mod := fmt.Sprintf("module example.com/user\ngo 1.26.0\nrequire %s v0.0.0\nreplace %[1]s => %q\n", module, checkout)
+			mod := fmt.Sprintf("module example.com/user\ngo 1.27.0\nrequire %s v0.0.0\nreplace %[1]s => %q\n", module, checkout)
 			program := "package main\n"
 			for _, own := range []string{"client", "bitcask", "node"} {
 				program += fmt.Sprintf("import _ %q\n", module+"/"+own)

@@ -169,7 +169,7 @@ func (p prometheus) awaitAlerts(t *testing.T, on, off string) {
 	t.Helper()
 	harness.Eventually(t, time.Minute, "the alerts "+on, func() error {
 		rules, err := p.rules()
-		for _, name := range strings.Fields(on + " " + off) {
+		for name := range strings.FieldsSeq(on + " " + off) {
 			i := slices.IndexFunc(rules, func(r alertRule) bool { return r.Name == "Raftcask"+name })
 			if want := slices.Contains(strings.Fields(on), name); i < 0 || want == (rules[i].State == "inactive") {
 				err = errors.Join(err, fmt.Errorf("%s should be active: %t", name, want))

@@ -206,19 +206,19 @@ func wantKeys(t *testing.T, n *node, want contents) {
 	eventually(t, func() error {
 		got := contents{}
 		keys := c.Scan(ctx, 0, "", 1000).Iterator()
-		for keys.Next(ctx) {
-			if keys.Val() == leasedKey {
+		for key := range keys.Vals(ctx) {
+			if key == leasedKey {
 				continue
 			}
-			value, err := c.Get(ctx, keys.Val()).Bytes()
+			value, err := c.Get(ctx, key).Bytes()
 			if err != nil {
 				return err
 			}
-			expireAt, err := c.Do(ctx, "PEXPIRETIME", keys.Val()).Int64()
+			expireAt, err := c.Do(ctx, "PEXPIRETIME", key).Int64()
 			if err != nil {
 				return err
 			}
-			got.set([]byte(keys.Val()), value, max(expireAt, 0))
+			got.set([]byte(key), value, max(expireAt, 0))
 		}
 		return errors.Join(keys.Err(), got.differsFrom(want))
 	})

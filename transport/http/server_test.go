@@ -220,7 +220,7 @@ func serveLimited(t *testing.T, most int, handler nethttp.HandlerFunc) (l *crowd
 		if err := srv.Close(); err != nil {
 			t.Error(err)
 		}
-		<-done
+		_ = <-done
 	})
 	return l, inner.Addr()
 }

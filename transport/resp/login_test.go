@@ -311,7 +311,7 @@ func TestSameUsersAsRedis(t *testing.T) {
 	for _, line := range []string{"GET a", "GET b", "SET a b", "PING", "ACL WHOAMI", "CONFIG GET x", "MULTI", "RESET", "ACL WHOAMI"} {
 		ask(line)
 	}
-	for _, c := range strings.Fields("keyspace read write string admin fast slow dangerous connection transaction") {
+	for c := range strings.FieldsSeq("keyspace read write string admin fast slow dangerous connection transaction") {
 		ours.send(encode("ACL", "CAT", c))
 		theirs.send(encode("ACL", "CAT", c))
 		got, want := ours.next(), theirs.next()
@@ -322,7 +322,7 @@ func TestSameUsersAsRedis(t *testing.T) {
 				t.Errorf("%s of @%s: ours %v", spec.Name, c, strings.Contains(got, name))
 			}
 		}
-		for _, name := range strings.Split(got, "\r\n") {
+		for name := range strings.SplitSeq(got, "\r\n") {
 			if strings.Contains(name, "|") && !strings.HasPrefix(name, "raftcask") && !strings.HasPrefix(name, "sentinel") && !strings.HasPrefix(name, "consul") && !strings.HasPrefix(name, "etcd") && !slices.Contains(newCommands, name) && !strings.Contains(want, name+"\r\n") {
 				t.Errorf("%s is not of @%s in Redis", name, c)
 			}

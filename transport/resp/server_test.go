@@ -352,7 +352,7 @@ func TestCloseLetsRunningCommandsFinish(t *testing.T) {
 		t.Error("a connection was accepted while the server closes")
 	}
 	select {
-	case <-closed:
+	case _ = <-closed:
 		t.Fatal("Close did not wait for a running command")
 	default:
 	}

@@ -57,7 +57,7 @@ func TestSameAdministrationAsRedis(t *testing.T) {
 	p.both("MSET", "number", "-12", "text", "hello", "long", strings.Repeat("x", 45))
 	for range 2000 {
 		var args []string
-		for _, words := range strings.Fields(aboutTheServer[rng.IntN(len(aboutTheServer))]) {
+		for words := range strings.FieldsSeq(aboutTheServer[rng.IntN(len(aboutTheServer))]) {
 			choice := strings.Split(words, "|")
 			args = append(args, choice[rng.IntN(len(choice))])
 		}

@@ -167,7 +167,7 @@ func EachRecord(data []byte, fn func(off int, r Record)) error {
 // eachRecord calls fn for each record in data[off:]. It fails if data[off:] is not exactly count
 // records.
 func eachRecord(data []byte, off int, count uint32, fn func(off int, r Record)) error {
-	for n := uint32(0); n < count; n++ {
+	for n := range count {
 		r, err := ParseRecord(data[off:])
 		if err != nil {
 			return fmt.Errorf("record %d of %d: %w", n, count, err)

@@ -4,8 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
@@ -38,7 +37,7 @@ func TestNodeWithLongAddressesStartsAgain(t *testing.T) {
 			longest = length
 		}
 	}
-	self.PeerAddr, self.ClusterID = strings.Repeat("a", longest), uuid.NewString()
+	self.PeerAddr, self.ClusterID = strings.Repeat("a", longest), uuid.New().String()
 	if err := g.SetSelf(self); err != nil || longest == 0 {
 		t.Errorf("an address of %d bytes was accepted before the node was in a cluster, and now: %v", longest, err)
 	}

@@ -29,7 +29,7 @@ func TestDeposedLeaderDelaysNoElection(t *testing.T) {
 			select {
 			case <-receiver.Consumer():
 				t.Fatalf("%s has arrived from a node that no longer leads", what)
-			case <-sender.sendAside(req):
+			case _ = <-sender.sendAside(req):
 			}
 		}
 		mustNotArrive("a request after a dial", entriesUpTo(1))

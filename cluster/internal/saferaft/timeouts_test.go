@@ -72,7 +72,7 @@ func TestLateAnswersKeepALeaderWithAnExtendedTimeout(t *testing.T) {
 			t.Helper()
 			late := beat()
 			select {
-			case <-late:
+			case _ = <-late:
 				t.Errorf("a heartbeat without an answer counts %s", why)
 			case <-time.After(50 * time.Millisecond):
 				answer()

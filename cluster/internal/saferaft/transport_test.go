@@ -162,7 +162,7 @@ func TestDeposedLeaderSendsNoEntries(t *testing.T) {
 		select {
 		case <-receiver.Consumer():
 			t.Error("a request has arrived from a node that no longer leads in its term")
-		case <-sender.sendAside(&raft.AppendEntriesRequest{RPCHeader: header, Term: followedTerm - 1, PrevLogEntry: 5, PrevLogTerm: 1}):
+		case _ = <-sender.sendAside(&raft.AppendEntriesRequest{RPCHeader: header, Term: followedTerm - 1, PrevLogEntry: 5, PrevLogTerm: 1}):
 		}
 	})
 }
@@ -200,7 +200,7 @@ func TestHeartbeatsTakeTheMainPath(t *testing.T) {
 			c.transport.SetHeartbeatHandler(handler)
 			result := sender.sendAside(heartbeat)
 			select {
-			case <-result:
+			case _ = <-result:
 				if !c.aside {
 					t.Error(c.why)
 				}
@@ -209,7 +209,7 @@ func TestHeartbeatsTakeTheMainPath(t *testing.T) {
 					t.Error(c.why)
 				}
 				rpc.Respond(&raft.AppendEntriesResponse{}, nil)
-				<-result
+				_ = <-result
 			}
 		}
 	})
@@ -386,14 +386,14 @@ func TestFirstElectionAfterARestartIsNotLost(t *testing.T) {
 			}
 			for i, rpc := range arrived {
 				rpc.Respond(nil, nil)
-				<-answers[i]
+				_ = <-answers[i]
 			}
 			receiver.stream.dropAccepted()
 			answer := aside(func() error { return ask(sender) })
 			select {
 			case rpc := <-receiver.Consumer():
 				rpc.Respond(nil, nil)
-				<-answer
+				_ = <-answer
 			case err := <-answer:
 				t.Errorf("the request is lost: %v", err)
 			}

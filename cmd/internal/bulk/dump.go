@@ -5,6 +5,7 @@ package bulk
 
 import (
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
@@ -134,15 +135,22 @@ func parseText(text string, linesBefore int, format, prefix string, maxValue int
 	if err == nil || errors.Is(err, errNoDump) {
 		return p.dump, err
 	}
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+	_, malformed := errors.AsType[*json.SyntaxError](err)
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || malformed && endsEarly(p.text[p.top:]) {
 		p.at, err = len(p.text), errors.New("the file ends too early")
-	} else if _, ok := errors.AsType[*json.SyntaxError](err); ok {
+	} else if malformed {
 		// A decoder does not count the bytes of the tokens that it has returned.
 		if whole, ok := errors.AsType[*json.SyntaxError](json.Unmarshal([]byte(p.text[p.top:]), new(struct{}))); ok {
 			p.at, err = p.top+max(int(whole.Offset)-1, 0), whole
 		}
 	}
 	return dump{}, fmt.Errorf("%s: %w", p.place(p.at), err)
+}
+
+// endsEarly reports whether a text ends inside its first JSON value.
+func endsEarly(text string) bool {
+	err := jsontext.NewDecoder(strings.NewReader(text), jsontext.AllowDuplicateNames(true)).SkipValue()
+	return errors.Is(err, io.ErrUnexpectedEOF)
 }
 
 func (p *dumpParser) place(offset int) string {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 	"unicode/utf16"
+	"unicode/utf8"
 )
 
 const (
@@ -80,6 +81,18 @@ func TestBadDumpIsRefusedWithItsPlace(t *testing.T) {
 	} {
 		if _, err := parseDump([]byte(text), "", "", 10); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.80q: %v, want %s", text, err, want)
+		}
+	}
+}
+
+func TestDumpThatIsCutOffAnywhereEndsTooEarly(t *testing.T) {
+	for _, whole := range []string{strings.TrimSpace(consulDump), strings.TrimSpace(etcdDump)} {
+		for end := strings.IndexByte(whole, '"') + 1; end < len(whole); end++ {
+			if text := whole[:end]; utf8.ValidString(text) {
+				if _, err := parseDump([]byte(text), "", "", 10); err == nil || !strings.Contains(err.Error(), "the file ends too early") {
+					t.Errorf("%q: %v", text, err)
+				}
+			}
 		}
 	}
 }

@@ -72,7 +72,7 @@ func newRestore() *cobra.Command {
 or not exist. It becomes the directory of an embedded store. For a cluster there is
 "raftcask restore". If only one of several nodes has lost its data, restore
 nothing: the node gets its data from the others.`, func(cmd *cobra.Command, o *options, args []string) (cli.Result, bool, error) {
-		if err := cmp.Or(paths.CheckLocal("SRC", args[0]), paths.CheckLocal("DST", args[1])); err != nil { //nolint:staticcheck // cmp.Or returns nil if both are nil
+		if err := cmp.Or(paths.CheckLocal("SRC", args[0]), paths.CheckLocal("DST", args[1])); err != nil {
 			return nil, false, err
 		}
 		report, err := bitcask.Restore(cmd.Context(), args[0], args[1], o.engine(cmd))

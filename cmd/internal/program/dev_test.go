@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -193,12 +194,7 @@ func TestNodesDieWithDev(t *testing.T) {
 	dev.signal(syscall.SIGKILL)
 	dev.exit(t)
 	eventually(t, "all nodes are dead", func() bool {
-		for _, pid := range pids {
-			if alive(pid) {
-				return false
-			}
-		}
-		return true
+		return !slices.ContainsFunc(pids, alive)
 	})
 }
 

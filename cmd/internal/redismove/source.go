@@ -247,10 +247,10 @@ func redisServer(c *redis.Client) server {
 		sent := make([]*redis.Cmd, len(commands))
 		for i, args := range commands {
 			sent[i] = pipeline.Do(ctx, args...)
+			sent[i].SetErr(errNoReply)
 		}
-		// If the server refuses a new connection, no command has the error, and each looks like nil.
 		_, err := pipeline.Exec(ctx)
-		if err != nil && (!aboutOneKey(err) || !slices.ContainsFunc(sent, func(cmd *redis.Cmd) bool { return cmd.Err() != nil })) {
+		if err != nil && (!aboutOneKey(err) || slices.ContainsFunc(sent, lacksReply)) {
 			return nil, failureAt(c.Options().Addr, err)
 		}
 		answers := make([]client.Result, len(commands))
@@ -267,6 +267,12 @@ func redisServer(c *redis.Client) server {
 		return answers, nil
 	}
 }
+
+// errNoReply stays with a command until its reply is read. Otherwise go-redis would give it the
+// error with which the server has refused a new connection, and that looks like one about the key.
+var errNoReply = errors.New("no reply")
+
+func lacksReply(cmd *redis.Cmd) bool { return errors.Is(cmd.Err(), errNoReply) }
 
 // isRefusal reports whether a server that works lacks a command, or forbids it.
 func isRefusal(err error) bool {

@@ -214,7 +214,7 @@ func newTestExecutor(g *fakeGroup, peers Peers) *Executor {
 func calls(t testing.TB, script string) []command.Call {
 	t.Helper()
 	var out []command.Call
-	for _, line := range strings.Split(script, ";") {
+	for line := range strings.SplitSeq(script, ";") {
 		args := bytes.Fields([]byte(line))
 		spec, ok := command.Find(args[0])
 		if !ok || !spec.AcceptsArgs(len(args)) {

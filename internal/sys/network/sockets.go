@@ -120,9 +120,12 @@ func (s *Sockets) CloseAll() {
 	s.mu.Lock()
 	all := slices.Clone(s.all)
 	s.mu.Unlock()
-	done := make(chan error, len(all)) // an error means that the owner was faster
+	done := make(chan struct{}, len(all))
 	for _, one := range all {
-		go func() { done <- one.close() }()
+		go func() {
+			_ = one.close() // an error means that the owner was faster
+			done <- struct{}{}
+		}()
 	}
 	limit := time.NewTimer(closeTimeout)
 	defer limit.Stop()

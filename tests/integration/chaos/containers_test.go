@@ -132,7 +132,7 @@ func removeLeftovers(t testing.TB) {
 		{"image ls -q", "image inspect", ".Config.Labels", "image rm -f"},
 	} {
 		command := func(text string, more ...string) []string { return append(strings.Fields(text), more...) }
-		for _, id := range strings.Fields(docker(t, command(sort.list, "--filter", "label="+dockerLabel)...)) {
+		for id := range strings.FieldsSeq(docker(t, command(sort.list, "--filter", "label="+dockerLabel)...)) {
 			maker := docker(t, command(sort.inspect, "--format", fmt.Sprintf("{{index %s %q}}", sort.labels, dockerLabel), id)...)
 			if _, err := os.Stat("/proc/" + maker); os.IsNotExist(err) {
 				removeDocker(t, command(sort.remove, id)...)

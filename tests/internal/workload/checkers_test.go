@@ -148,9 +148,9 @@ func TestDivergedReplicasAreSeen(t *testing.T) {
 		{"not at one entry", map[string]replicaDigest{"n1": d(7, "a"), "n2": d(8, "b")}, false, true},
 		{"diverged", map[string]replicaDigest{"n1": d(7, "a"), "n2": d(7, "b"), "n3": d(7, "a")}, true, false},
 	} {
-		comparable, err := digestsSeen{}.add(test.digests)
-		if comparable != test.comparable || (err == nil) != test.same {
-			t.Errorf("%s: %t, %v", test.name, comparable, err)
+		compared, err := digestsSeen{}.add(test.digests)
+		if compared != test.comparable || (err == nil) != test.same {
+			t.Errorf("%s: %t, %v", test.name, compared, err)
 		}
 	}
 }

@@ -2,4 +2,4 @@
 // every release. Nothing builds or imports this module.
 module github.com/raftcask/raftcask/tests/releases/testdata
 
-go 1.26
+go 1.27

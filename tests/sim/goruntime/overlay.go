@@ -23,6 +23,7 @@ var edits = []edit{
 
 	// Addresses differ from run to run, so they must not decide the order of a map.
 	{"internal/runtime/maps/*.go", "typ.Hasher(", "simHash(typ, "},
+	{"internal/runtime/maps/runtime_fast[36]*.go", "if memHashAESImplemented &&", "if simIsAddress(typ) { hash = m.seed } else if memHashAESImplemented &&"},
 	// Such keys all have one hash, so their table can never be split. This one takes 7,168 of them.
 	{"internal/runtime/maps/table.go", "const maxTableCapacity = 1024", "const maxTableCapacity = 8192"},
 	{"runtime/alg.go", "return trimHash(c1 * typehash(t, unsafe.Pointer(&a.data), h^c0))",
@@ -60,8 +61,12 @@ var edits = []edit{
 // additions are appended to files of Go.
 var additions = map[string]string{
 	"internal/runtime/maps/map.go": `
+func simIsAddress(typ *abi.MapType) bool {
+	return typ.Key.Pointers() && typ.Key.TFlag&abi.TFlagRegularMemory != 0
+}
+
 func simHash(typ *abi.MapType, key unsafe.Pointer, seed uintptr) uintptr {
-	if typ.Key.Pointers() && typ.Key.TFlag&abi.TFlagRegularMemory != 0 {
+	if simIsAddress(typ) {
 		return seed
 	}
 	return typ.Hasher(key, seed)

@@ -33,7 +33,7 @@ func TestWriteDuringASyncNeedsTheNextOne(t *testing.T) {
 	go func() { durable <- o.Await(seq) }()
 	end <- struct{}{}
 	select {
-	case <-durable:
+	case _ = <-durable:
 		t.Fatal("an entry counts as durable after a sync that began before it was written")
 	case <-began:
 	}

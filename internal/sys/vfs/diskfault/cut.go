@@ -79,8 +79,8 @@ func (c *cut) undoContents(id uint64, notes []note) (err error) {
 		c.loss.Sizes++
 		file.sizeLost, file.size = true, synced
 	}
-	for i := len(notes) - 1; i >= 0; i-- {
-		if err := c.restore(&file, notes[i]); err != nil {
+	for _, note := range slices.Backward(notes) {
+		if err := c.restore(&file, note); err != nil {
 			return err
 		}
 	}
