@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"encoding/base64"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"maps"
@@ -155,9 +156,10 @@ func plainValue(value json.RawMessage) []byte {
 	if json.Unmarshal(value, &text) == nil {
 		return []byte(text)
 	}
-	var compact bytes.Buffer
-	_ = json.Compact(&compact, value) // it has been decoded already
-	return compact.Bytes()
+	compact := bytes.NewBuffer(make([]byte, 0, len(value)+1)) // json.Compact would allocate five times that
+	e := jsontext.NewEncoder(compact, jsontext.PreserveRawStrings(true), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+	_ = e.WriteValue(value) // it has been decoded already
+	return bytes.TrimSuffix(compact.Bytes(), []byte("\n"))
 }
 
 // row is a key as list, get, watch and export print it, or as Consul and GET /v1/kv do.
