@@ -161,6 +161,8 @@ func TestHTTPAPI(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			a := *node
 			a.t = t
+			// A client that leaves late would hide the next one from api.blocked.
+			a.until("earlier clients to leave", func() bool { return a.s.dispatcher.Blocked() == 0 })
 			a.redis("FLUSHALL")
 			test.run(&a)
 		})
