@@ -10,12 +10,13 @@ import (
 	"strconv"
 
 	"github.com/raftcask/raftcask/command/glob"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/threshold"
 )
 
 var scanRows = []*Spec{
 	row("scan", -2, ReadAll, read, noKeys, "generic", "2.8.0", "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Iterate over the keys, some at a time.", runScan, differs("The pattern is limited to 4 KiB, and a reply ends early at 16 MiB of keys.")),
-	row("keys", 2, ReadAll, read, noKeys, "generic", "1.0.0", "pattern", "List the keys that match a pattern.", runKeys, in("dangerous"), differs("Outside MULTI it may see only a part of a concurrent write. The keys must fit the limit for a reply, and the pattern is limited to 4 KiB.")),
+	row("keys", 2, ReadAll, read, noKeys, "generic", "1.0.0", "pattern", "List the keys that match a pattern.", runKeys, in("dangerous"), differs("The keys must fit the limit for a reply, and the pattern is limited to 4 KiB.")),
 	row("randomkey", 1, ReadAll, read, noKeys, "generic", "1.0.0", "", "Return a random key.", runRandomKey),
 	row("dbsize", 1, ReadAll, readFast, noKeys, "server", "1.0.0", "", "Count the keys.", runDBSize),
 }
@@ -89,16 +90,45 @@ func runScan(tx Tx, args [][]byte) Reply {
 
 func runKeys(tx Tx, args [][]byte) Reply {
 	w := walk{tx: tx, pattern: pattern(args[1]), step: firstStep}
-	if prefix := glob.Prefix(args[1]); (len(prefix) > 0 || fewAmongMany(tx, math.MaxInt)) && w.withPrefix(prefix, math.MaxInt, maxReplyBytes) {
-		return w.found.Reply()
-	}
-	r := room{tx: tx}
-	for w.next(keysStep); w.cursor != 0; w.next(keysStep) {
-		if !r.fits(len(w.found.packed)) {
-			return Err(fmt.Sprintf("ERR the keys are longer than %d bytes together: use SCAN", r.limit))
+	r, fits := room{tx: tx}, true
+	prefix := glob.Prefix(args[1])
+	inOrder := len(prefix) > 0 || fewAmongMany(tx, math.MaxInt)
+	done := eachInSnapshot(tx, prefix, inOrder, func(key []byte) bool {
+		if w.pattern == nil || w.pattern.Match(key) {
+			w.found.Add(key)
+			fits = r.fits(len(w.found.packed))
 		}
+		return fits
+	})
+	done = done || inOrder && w.withPrefix(prefix, math.MaxInt, maxReplyBytes)
+	for !done && fits {
+		w.next(keysStep)
+		done = w.cursor == 0
+		fits = done || r.fits(len(w.found.packed))
+	}
+	if !fits {
+		return Err(fmt.Sprintf("ERR the keys are longer than %d bytes together: use SCAN", r.limit))
 	}
 	return w.found.Reply()
+}
+
+// eachInSnapshot calls fn for the keys with a prefix as they were at one moment, until fn returns
+// false. It does nothing, and returns false, in a transaction whose keys nobody else can change.
+func eachInSnapshot(tx Tx, prefix []byte, inOrder bool, fn func(key []byte) (more bool)) (done bool) {
+	keys := envOf(tx).Keys
+	if keys == nil {
+		return false
+	}
+	db, rule := databaseOf(tx), ruleOf(tx)
+	if db == 0 && rule.Whole && keyspace.Reserved(prefix) {
+		return true
+	}
+	stored := keyspace.InDatabase(db, prefix)
+	must(keys.EachKey(stored, inOrder, func(key []byte) bool {
+		key = key[len(stored)-len(prefix):]
+		return rule.Hides(key) || fn(key)
+	}))
+	return true
 }
 
 // fewAmongMany reports whether the database has at most so many keys, and most records of the store
@@ -328,6 +358,10 @@ func runGetKeysInSlot(tx Tx, args [][]byte) Reply {
 // eachInSlot calls fn for the keys of one slot until fn returns false. There is no index by slot,
 // so eachInSlot looks at all keys.
 func eachInSlot(tx Tx, slot int, fn func(key []byte) bool) {
+	done := eachInSnapshot(tx, nil, false, func(key []byte) bool { return KeySlot(key) != slot || fn(key) })
+	if done {
+		return
+	}
 	w := walk{tx: tx, step: firstStep}
 	for {
 		w.found.n, w.found.packed = 0, w.found.packed[:0]

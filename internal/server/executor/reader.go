@@ -51,6 +51,9 @@ func (r *reader) use(tx ReadTx) {
 			own.LoggedTime = inner.LoggedTime
 		}
 	}
+	if txenv.Of[command.Tx](tx).Keys != nil {
+		txenv.Find(r).Keys = r
+	}
 	if disk := diskOf(tx); disk != nil {
 		disk.SetSlot(&r.slot)
 		txenv.Find(r).Disk = disk
@@ -209,4 +212,20 @@ func (r *reader) Scan(cursor uint64, count int, fn func(key []byte, m command.Me
 		r.slot.Take()
 	}
 	return r.ReadTx.Scan(cursor, count, fn)
+}
+
+// EachKey implements txenv.Keys.
+func (r *reader) EachKey(prefix []byte, inOrder bool, fn func(key []byte) (more bool)) error {
+	if !inOrder && r.Len() >= heavyKeys { // fn may be called for none of them
+		r.slot.Take()
+	}
+	work := 0
+	return txenv.Of[command.Tx](r.ReadTx).Keys.EachKey(prefix, inOrder, func(key []byte) bool {
+		work += len(key) + recordCost
+		if work > heavyBytes {
+			work = 0
+			r.slot.Take()
+		}
+		return fn(key)
+	})
 }
