@@ -15,7 +15,7 @@
 # The data directory, on any disk. The unit makes it, and gives it to the user raftcask.
 data: /var/lib/raftcask
 
-# The cluster's secret, and the first password of a new cluster.
+# The cluster's secret, and the password of the user default.
 secret-file: /etc/raftcask/secret
 password-file: /etc/raftcask/password
 

@@ -43,8 +43,8 @@ type Config struct {
 	// Secret is the text from "raftcask secret". All nodes need the same one. A node without a
 	// secret listens only on loopback.
 	Secret string
-	// Password is that of the user default. A cluster that has no users yet stores it; later, only
-	// ACL SETUSER changes it. Without one, only clients on the nodes' own machines get in.
+	// Password is that of the user default. If it differs from that of the node's last start, it
+	// replaces the cluster's. Without one, only clients on the nodes' own machines get in.
 	Password string
 
 	// Settings has any other settings, by their names in the configuration file, such as

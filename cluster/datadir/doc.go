@@ -16,6 +16,7 @@
 //	<dir>/identity.json           ids of the node and the cluster, promises to other founders
 //	<dir>/peers.json              addresses of the last known members
 //	<dir>/address.json            the advertised host, if the node chose it (package ownhost)
+//	<dir>/default-user            a hash of the password in the node's settings (package accounts)
 //	<dir>/marks                   how far the committed log of each member has come (watermarks.go)
 //	<dir>/groups/0000/cask        the engine: Raft log and data in one
 //	<dir>/groups/0000/raft.db     Raft's term and vote (package votes)

@@ -71,6 +71,7 @@ func newUsers(byName map[string]*User, etcd etcdState) *Users {
 		u.text = append(append(u.text, user.stored()...), '\n')
 	}
 	u.text = u.appendEtcdText(u.text)
+	u.guardDefault()
 	return u
 }
 

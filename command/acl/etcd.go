@@ -74,9 +74,17 @@ func (e Etcd) Ignores(name string) bool {
 	return user != nil && user.etcd.made && !e.Required()
 }
 
-// ShutsOut reports whether a user is "default" without a password, although logins are enabled.
-func (e Etcd) ShutsOut(name string) bool {
-	return e.users.etcd.enabled && name == Default && e.users.Find(Default).Open()
+// guardDefault makes a "default" without a password need root's while logins are enabled. That user
+// can reach etcd's keys through the other ports too: by a backup, or by creating a user.
+func (u *Users) guardDefault() {
+	var guard *User
+	if u.etcd.enabled && u.byName[Default].nopass {
+		guard = cmp.Or(u.byName[root], new(User)) // ACL DELUSER can delete root
+	}
+	if user := *u.byName[Default]; user.guard != guard {
+		user.guard = guard
+		u.byName[Default] = &user
+	}
 }
 
 // Bans reports whether a user has the rule -etcd.

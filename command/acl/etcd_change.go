@@ -101,7 +101,7 @@ func (c *etcdChange) enable([]string) error {
 
 func (c *etcdChange) disable([]string) error {
 	switch {
-	case !c.users.Find(Default).Open():
+	case !c.users.Find(Default).NoPassword():
 		return errors.New(`logins stay required while the user "default" has a password or is off`)
 	case !c.users.etcd.enabled:
 		return errUnchanged

@@ -95,12 +95,23 @@ func (u *User) Accepts(password string) bool {
 	switch {
 	case u.Open():
 		return true
-	case !u.On() || len(u.passwords) == 0:
+	case !u.On() || len(u.accepted()) == 0:
 		stretch(password, nil)
 		return false
 	}
 	h := hashes{password: password}
-	return slices.ContainsFunc(u.passwords, h.matches)
+	return slices.ContainsFunc(u.accepted(), h.matches)
+}
+
+// accepted returns the hashes of the passwords that count for the user.
+func (u *User) accepted() []string {
+	switch {
+	case u.guard == nil:
+		return u.passwords
+	case u.guard.on:
+		return u.guard.passwords
+	}
+	return nil
 }
 
 // changePassword applies >password, <password, #hash or !hash.
@@ -132,4 +143,4 @@ func (u *User) changePassword(sign byte, text string) error {
 
 // Secrets returns the hashes of the user's passwords. An accepted password stays right as long as
 // the hashes do not change.
-func (u *User) Secrets() string { return strings.Join(u.passwords, " ") }
+func (u *User) Secrets() string { return strings.Join(u.accepted(), " ") }

@@ -28,6 +28,8 @@ type User struct {
 	channels  []pattern
 	commands  []rule // the first one is +@all or -@all; the last one that matches a command decides
 	etcd      etcdUser
+	// guard is the user whose passwords count instead of nopass, or nil; see Users.guardDefault.
+	guard *User
 
 	// These maps find a pattern that the user has already, so that adding n of them takes linear
 	// time.
@@ -94,7 +96,10 @@ func (u *User) clone() *User {
 func (u *User) On() bool { return u != nil && u.on }
 
 // Open reports whether everybody may log in as this user, with any password.
-func (u *User) Open() bool { return u.On() && u.nopass }
+func (u *User) Open() bool { return u.NoPassword() && u.guard == nil }
+
+// NoPassword reports whether the user is on, and has the rule nopass.
+func (u *User) NoPassword() bool { return u.On() && u.nopass }
 
 // These are Redis's texts, except for errSelector.
 var (

@@ -1,9 +1,36 @@
 package dispatch
 
-import "github.com/raftcask/raftcask/command/acl"
+import (
+	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+)
 
 // Etcd returns what etcd's API knows of the users that Look has seen last.
 func (c *Client) Etcd() acl.Etcd { return c.who.users.Etcd() }
+
+// SealsTokens reports whether every member can open the result of Token, as far as this node knows.
+func (c *Client) SealsTokens() bool { return c.d.backend.Level() >= keyspace.LevelSealedTokens }
+
+// Token returns what may stand for a password that Login has accepted, without revealing it.
+func (c *Client) Token(name, password string) []byte {
+	user := c.d.backend.StoredUsers().Find(name)
+	if user == nil { // it was just deleted
+		return nil
+	}
+	return user.Token(password)
+}
+
+// LoginToken is Login for the result of Token.
+func (c *Client) LoginToken(name string, token []byte) *command.Reply {
+	return c.logIn("AUTH", name, func() *acl.User {
+		password, ok := c.d.backend.StoredUsers().Find(name).PasswordIn(token)
+		if !ok {
+			return nil
+		}
+		return c.d.backend.Login(c.ctx, c.from.Addr, name, password)
+	})
+}
 
 // MayRenew reports whether the user has the right to the keys of the lease that a command renews.
 // In a renewal of many leases, those without that right look as if they had ended.

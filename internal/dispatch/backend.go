@@ -8,6 +8,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
 	"github.com/raftcask/raftcask/internal/data/feed"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -32,6 +33,10 @@ type Backend interface {
 	// CompareUsers is UsersKnown that relies on no earlier answer of a leader. After true, Users has
 	// every change that was acknowledged before the call. It costs as much as a read.
 	CompareUsers(ctx context.Context) bool
+	// StoredUsers is Users with the hashes of the passwords that all nodes have.
+	StoredUsers() *acl.Users
+	// Level returns the feature level in this node's data.
+	Level() int
 	// Removed reports whether the node was removed from its cluster, and so will never have a leader.
 	Removed() bool
 }
@@ -89,6 +94,9 @@ func (a adapted) Peek(call command.Call) command.Reply {
 
 func (a adapted) CompareUsers(ctx context.Context) bool { return a.UsersKnown(ctx) }
 
+func (a adapted) StoredUsers() *acl.Users { return a.Users() }
+
+func (adapted) Level() int                           { return keyspace.KnownLevel }
 func (adapted) Feed() (*feed.Feed, bool)             { return nil, false }
 func (adapted) NeedLevel(context.Context, int) error { return nil }
 func (adapted) LeaderTerm(context.Context) uint64    { return 1 }

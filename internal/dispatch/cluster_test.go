@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/command/acl"
 	"github.com/raftcask/raftcask/internal/data/feed"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
@@ -101,6 +103,9 @@ func (f *fakeCluster) Feed() (*feed.Feed, bool)            { return f.feed, true
 func (f *fakeCluster) UsersKnown(ctx context.Context) bool { return f.knowsUsers || f.awaitLeader(ctx) }
 
 func (f *fakeCluster) CompareUsers(ctx context.Context) bool { return f.awaitLeader(ctx) }
+
+func (f *fakeCluster) StoredUsers() *acl.Users { return f.Users() }
+func (f *fakeCluster) Level() int              { return keyspace.KnownLevel }
 
 func (f *fakeCluster) NeedLevel(ctx context.Context, _ int) error {
 	for f.empty && !f.awaitLeader(ctx) {

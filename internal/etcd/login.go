@@ -77,15 +77,17 @@ func (c *call) logIn() error {
 	}
 	auth := s.client.Etcd()
 	var refused *command.Reply
-	switch user, password, ok := parseToken(s.token); {
+	switch user, secret, sealed, ok := parseToken(s.token); {
 	case s.token == "" && !auth.Ignores(c.conn.name):
 		refused = s.client.LoginCertified(c.conn.name)
 	case !auth.Required() && (!ok || auth.Ignores(user)): // like etcd, which a proxy may send any header
 		refused = s.client.LoginCertified("")
 	case !ok:
 		return rpctypes.ErrGRPCInvalidAuthToken
+	case sealed:
+		refused = s.client.LoginToken(user, secret)
 	default:
-		refused = s.client.Login("AUTH", user, password)
+		refused = s.client.Login("AUTH", user, string(secret))
 	}
 	if refused != nil {
 		if s.stale = true; refused.Outcome() == command.OutcomeDenied {
@@ -108,7 +110,7 @@ func (c *call) refuseUnauthenticated() error {
 	_, unauthenticated := client.Unauthenticated()
 	named, _ := client.HasUser(c.conn.name)
 	switch auth := client.Etcd(); {
-	case !unauthenticated && !auth.ShutsOut(client.User()):
+	case !unauthenticated:
 		return nil
 	case named && c.conn.name != acl.Default && !auth.Ignores(c.conn.name):
 		return rpctypes.ErrGRPCPermissionDenied
@@ -137,14 +139,13 @@ func (c *call) authenticate(r *pb.AuthenticateRequest) (*pb.AuthenticateResponse
 	}
 	refused := s.client.Login("AUTH", r.Name, r.Password)
 	switch s.stale = true; { // the session now acts for a user that its token does not name
-	case refused != nil && refused.Outcome() == command.OutcomeDenied, s.client.Etcd().ShutsOut(r.Name):
+	case refused != nil && refused.Outcome() == command.OutcomeDenied:
 		return nil, rpctypes.ErrGRPCAuthFailed
 	case refused != nil:
 		return nil, c.errorOfLogin(refused)
 	}
 	c.conn.loggedIn.Store(true)
-	encode := base64.RawURLEncoding.EncodeToString
-	return &pb.AuthenticateResponse{Header: c.localHeader(), Token: encode([]byte(r.Name)) + "." + encode([]byte(r.Password))}, nil
+	return &pb.AuthenticateResponse{Header: c.localHeader(), Token: s.newToken(r.Name, r.Password)}, nil
 }
 
 // errorOfLogin is errorOf for Authenticate. etcd's library logs in whenever it opens a stream
@@ -157,9 +158,22 @@ func (c *call) errorOfLogin(refused *command.Reply) error {
 	return err
 }
 
-func parseToken(token string) (user, password string, ok bool) {
-	first, second, ok := strings.Cut(strings.TrimPrefix(token, "Bearer "), ".")
+// A token is USER.SECRET.sealed, with the first two parts in base64. While a member may run a release
+// that cannot open such a secret, the token is USER.PASSWORD.
+const sealedSuffix = ".sealed"
+
+func (s *session) newToken(user, password string) string {
+	encode := base64.RawURLEncoding.EncodeToString
+	if !s.client.SealsTokens() {
+		return encode([]byte(user)) + "." + encode([]byte(password))
+	}
+	return encode([]byte(user)) + "." + encode(s.client.Token(user, password)) + sealedSuffix
+}
+
+func parseToken(token string) (user string, secret []byte, sealed, ok bool) {
+	token, sealed = strings.CutSuffix(strings.TrimPrefix(token, "Bearer "), sealedSuffix)
+	first, second, ok := strings.Cut(token, ".")
 	name, nameErr := base64.RawURLEncoding.DecodeString(first)
 	secret, secretErr := base64.RawURLEncoding.DecodeString(second)
-	return string(name), string(secret), ok && nameErr == nil && secretErr == nil
+	return string(name), secret, sealed, ok && nameErr == nil && secretErr == nil
 }

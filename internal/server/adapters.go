@@ -23,6 +23,7 @@ type backend struct {
 }
 
 func (b *backend) Feed() (*feed.Feed, bool) { return b.node.Group().Feed(), true }
+func (b *backend) Level() int               { return b.node.Group().Level() }
 func (b *backend) Removed() bool            { return b.node.Removed() }
 
 func (b *backend) NeedLevel(ctx context.Context, level int) error {

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -38,7 +37,7 @@ const (
 // tells the log once, and doctor for as long as that lasts.
 type settingsWatch struct {
 	*Server
-	users   *accounts.Accounts
+	users   *accounts.Given
 	params  func() []describe.Param
 	atStart map[string]string // the values of CONFIG GET
 	found   []vitals.Ignored
@@ -47,14 +46,14 @@ type settingsWatch struct {
 	reached, unreached int
 
 	// Checking a password takes tens of milliseconds, so it is repeated only after a change.
-	checked  [2]string // the password, and the hashes of the user
+	checked  [2]string // the password, and the user
 	accepted bool
 }
 
 // flagOfParam has the settings of CONFIG SET that replace a flag.
 var flagOfParam = map[string]string{"maxclients": "max-clients", "maxmemory": "max-memory", "maxmemory-clients": "client-memory", "timeout": "idle-timeout"}
 
-func (s *Server) newSettingsWatch(users *accounts.Accounts, params func() []describe.Param) *settingsWatch {
+func (s *Server) newSettingsWatch(users *accounts.Given, params func() []describe.Param) *settingsWatch {
 	w := &settingsWatch{Server: s, users: users, params: params, atStart: map[string]string{}}
 	for _, param := range params() {
 		w.atStart[param.Name] = param.Value
@@ -114,29 +113,37 @@ func (w *settingsWatch) lookAtFiles() {
 }
 
 func (w *settingsWatch) lookAtPassword() {
-	if w.cfg.ResetDefaultUser {
-		w.add("--reset-default-user undoes all changes of the user default at each start", "Take it out of the settings once you can log in.")
-	}
 	if w.cfg.Password == "" || !w.users.Known() {
 		return
 	}
-	password, source, value := w.cfg.Password, "RAFTCASK_PASSWORD", "$RAFTCASK_PASSWORD"
-	if file := w.cfg.Sources.PasswordFile; file != "" {
+	password, source, value := w.cfg.passwordNow(), "RAFTCASK_PASSWORD", "$RAFTCASK_PASSWORD"
+	if w.cfg.Sources.PasswordFile != "" {
 		source, value = "--password-file", "$(cat FILE)"
-		if !input.OnlyOnce(file) {
-			now, _ := input.ReadPassword(file, "") // the next start reports an error
-			password = cmp.Or(now.Text, password)
-		}
 	}
-	user := w.users.Users().Find(acl.Default)
-	usable := user.On() && !user.Open()
-	if usable && w.checked != [2]string{password, user.Secrets()} {
-		w.checked, w.accepted = [2]string{password, user.Secrets()}, user.Accepts(password)
+	if now := [2]string{password, w.users.Users().Find(acl.Default).String()}; now != w.checked {
+		w.checked, w.accepted = now, w.users.InEffect(password)
 	}
-	if !usable || !w.accepted {
-		w.add(source+" has no effect: the cluster has stored its users, and default does not have this password",
-			`To apply it, run: raftcask do ACL SETUSER default on resetpass ">`+value+`". Otherwise correct the setting, or take it out.`)
+	switch {
+	case w.accepted:
+	case password != w.cfg.Password:
+		w.add("--password-file has changed since the node's start", "Restart one node to give default this password.")
+	default:
+		w.add(source+" is out of date: default does not have this password",
+			`Correct the setting, or take it out. To go back to it, run: raftcask do ACL SETUSER default on resetpass ">`+value+`".`)
 	}
+}
+
+// passwordNow returns the password that a start would get now.
+func (c *Config) passwordNow() string {
+	file := c.Sources.PasswordFile
+	if file == "" || input.OnlyOnce(file) {
+		return c.Password
+	}
+	now, err := input.ReadPassword(file, "")
+	if err != nil || now.Flaw != nil { // the next start reports that
+		return c.Password
+	}
+	return now.Text
 }
 
 func (w *settingsWatch) lookAtCluster(ctx context.Context) {

@@ -11,6 +11,7 @@ import (
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
 	"github.com/raftcask/raftcask/internal/server/accounts"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // storeUsers writes the key that holds the users, as clients of the first release could.
@@ -37,11 +38,11 @@ func TestResetDefaultUserWorksWhateverIsStored(t *testing.T) {
 	} {
 		storeUsers(t, s, value)
 		a := restartedAccounts(s, "new")
-		a.StoreFirst(t.Context(), false)
+		a.Given(vfs.OS(), t.TempDir(), false).Store(t.Context())
 		if now, _ := s.node.Load().Group().Store().Get(command.UsersKey); string(now) != value {
 			t.Errorf("%q: without a reset it becomes %q", value, now)
 		}
-		a.StoreFirst(t.Context(), true)
+		a.Given(vfs.OS(), t.TempDir(), true).Store(t.Context())
 		if restartedAccounts(s, "").Login(t.Context(), &net.TCPAddr{}, acl.Default, "new") == nil {
 			t.Errorf("%q: nobody can log in", value)
 		}

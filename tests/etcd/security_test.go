@@ -3,6 +3,7 @@ package etcd
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"strings"
@@ -76,6 +77,11 @@ func TestUsersReachOnlyTheirRanges(t *testing.T) {
 	wantError(t, "no login", rpctypes.ErrUserEmpty, r, err)
 	token, err := root.Authenticate(ctx, "app", "wrong")
 	wantError(t, "wrong password", rpctypes.ErrAuthFailed, token, err)
+	for part := range strings.SplitSeq(must(root.Authenticate(ctx, "default", "root"))(t).Token, ".") {
+		if decoded, _ := base64.RawURLEncoding.DecodeString(part); strings.Contains(string(decoded), "root") {
+			t.Errorf("a token contains the password: %q", decoded)
+		}
+	}
 	must(app.Revoke(ctx, must(app.Grant(ctx, 100))(t).ID))(t)
 
 	if r := <-app.Watch(ctx, "/", prefix); !strings.Contains(fmt.Sprint(r.Err()), "permission denied") {

@@ -18,7 +18,7 @@ type Password struct {
 	// Verbatim has the bytes themselves, if they differ from Text; for a file, without the final
 	// line ends. Earlier releases store this form, so a client tries it if Text is refused.
 	Verbatim string
-	// Flaw says why a new cluster must not get this password. Text is then verbatim.
+	// Flaw says why a cluster must not get this password. Text is then verbatim.
 	Flaw error
 }
 

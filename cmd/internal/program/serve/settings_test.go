@@ -282,6 +282,21 @@ func TestConfigurationTakesDaysAndTheLevelWarning(t *testing.T) {
 	}
 }
 
+func TestNodeDoesNotGiveDefaultThePasswordOfAClientInItsShell(t *testing.T) {
+	t.Setenv(cli.PasswordVariable, "of-the-application")
+	t.Setenv("RAFTCASK_USER", "app")
+	if _, err := serveFlags(t, nil, nil, ""); err == nil || !strings.Contains(err.Error(), "is a client's") {
+		t.Errorf("with a client's login in the environment: %v", err)
+	}
+	own := filepath.Join(t.TempDir(), "password")
+	if err := os.WriteFile(own, []byte("of-the-node"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if o, err := serveFlags(t, []string{"--password-file", own}, nil, ""); err != nil || o.Password != "of-the-node" {
+		t.Errorf("with a file of its own: %v", err)
+	}
+}
+
 func TestOverriddenSettingIsNamed(t *testing.T) {
 	t.Setenv(cli.PasswordVariable, "of-the-variable")
 	password := filepath.Join(t.TempDir(), "password")
