@@ -36,4 +36,5 @@ var changes = slices.Concat(
 	checkerChanges,
 	focusedChanges,
 	absenceChanges,
+	loginChanges,
 )

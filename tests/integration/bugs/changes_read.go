@@ -34,6 +34,10 @@ var readChanges = []change{
 	{"stale-reads-while-watching", "transport/resp TestReadModeIsThatOfOneConnection", `after .*STALE:250.*STALE:250.*STALE:250`, edits{
 		{"transport/resp/session.go", `mode.Stale && !c.tx.watches()`, `c.mode.Stale`},
 	}},
+	// KEYS walks the keys while they change.
+	{"keys-without-a-snapshot", "internal/server TestKeysShowsARenamedKeyUnderOneName", `KEYS .*job: `, edits{
+		{"command/key_scan.go", `if keys == nil {`, `if keys == nil || tx != nil {`},
+	}},
 	// MGET reads one key after the other, and may show half of an MSET.
 	{"half-an-mset", simulation, `explains every answer|keys of one lease differ`, edits{
 		{"cluster/propose/tx_read.go", `total := 0`, `if true {

@@ -1,0 +1,29 @@
+package main
+
+// The password in a node's settings, and etcd's logins.
+var loginChanges = []change{
+	// A password file counts only in a cluster without users.
+	{"edited-password-is-ignored", "internal/server TestEditedPasswordTakesEffectAtTheNextStart", `the password must be "new"`, edits{
+		{"internal/server/accounts/given.go", `if !due {`, `if !due || g.edited && !user.NoPassword() {`},
+	}},
+	// A node that has just started takes logins before it has stored its new password.
+	{"old-password-outlives-the-start", "internal/server TestEditedPasswordTakesEffectAtTheNextStart", `the password must be "new"`, edits{
+		{"internal/server/accounts/given.go", `a.storing.Store(g.stale)`, ``},
+	}},
+	// A node with an empty directory and an old file brings a revoked password back.
+	{"new-node-stores-its-old-password", "internal/server TestStartBringsNoRevokedPasswordBack", `the password must be "other"`, edits{
+		{"internal/server/accounts/given.go", `g.edited = g.remembered && !onlyPassword`, `g.edited = !g.remembered || !onlyPassword`},
+	}},
+	// The start of a second node repeats an edit, and undoes a later ACL SETUSER.
+	{"edit-is-repeated", "internal/server TestEditThatIsInEffectIsNotRepeatedAfterALaterChange", `the password must be "other"`, edits{
+		{"internal/server/accounts/given.go", `g.remember(acl.New(password))`, ``},
+	}},
+	// --reset-default-user acts at each start.
+	{"reset-is-repeated", "internal/server TestForgottenResetUndoesNoLaterChange", `the password must be "new"`, edits{
+		{"internal/server/accounts/given.go", `g.resetDue = reset && (g.edited || !hasReset)`, `g.resetDue = reset`},
+	}},
+	// etcd's "auth enable" leaves the user default open.
+	{"auth-enable-leaves-default-open", "internal/server TestEtcdsAuthEnableShutsTheRedisPortToo", `the password must be "old"`, edits{
+		{"command/acl/acl.go", `u.guardDefault()`, ``},
+	}},
+}
