@@ -88,8 +88,8 @@ func (tx *Tx) Put(key, value []byte) error {
 // PutWithTTL is Put for a value that expires after ttl, which must be at least a millisecond.
 func (tx *Tx) PutWithTTL(key, value []byte, ttl time.Duration) error {
 	return tx.write(func() error {
-		if ttl < time.Millisecond {
-			return fmt.Errorf("bitcask: time to live %s is less than a millisecond; %s", ttl, unitAdvice)
+		if err := checkTTL(ttl); err != nil {
+			return err
 		}
 		return tx.put(key, value, tx.store.Now()+ttl.Milliseconds())
 	})

@@ -367,9 +367,8 @@ func TestCloseKeepsEveryUpdateThatHasSucceeded(t *testing.T) {
 
 func TestTimeInTheWrongUnitDoesNotDestroyAValue(t *testing.T) {
 	now := time.Date(2027, 1, 4, 12, 0, 0, 0, time.UTC)
-	var log bytes.Buffer
 	o := tinyOptions(simdisk.NewMem())
-	o.Now, o.Logger = func() time.Time { return now }, slog.New(slog.NewTextHandler(&log, nil))
+	o.Now = func() time.Time { return now }
 	s, key := mustOpen(t, o), []byte("k")
 	must(t, s.PutWithTTL(key, []byte("old"), time.Hour))
 	write := func(resetTo, expireAt int64) error {
@@ -392,8 +391,11 @@ func TestTimeInTheWrongUnitDoesNotDestroyAValue(t *testing.T) {
 		must(t, write(now.UnixMilli(), past))
 		wantNoValue(t, s, "k")
 	}
-	must(t, errors.Join(s.PutWithTTL(key, nil, 60), s.PutWithTTL(key, nil, 60)))
-	if strings.Count(log.String(), "time.Minute") != 1 {
-		t.Errorf("the log has %q", &log)
+	must(t, s.PutWithTTL(key, []byte("old"), time.Millisecond))
+	for _, ttl := range []time.Duration{60, time.Millisecond - 1, 0, -time.Hour} {
+		if err := s.PutWithTTL(key, []byte("new"), ttl); !strings.Contains(fmt.Sprint(err), "time.Minute") {
+			t.Errorf("a time to live of %v: %v", ttl, err)
+		}
+		wantValue(t, s, "k", "old")
 	}
 }

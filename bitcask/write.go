@@ -11,13 +11,12 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/buffer"
 )
 
-// PutWithTTL is Put for a value that expires after ttl.
+// PutWithTTL is Put for a value that expires after ttl, which must be at least a millisecond.
 func (s *Store) PutWithTTL(key, value []byte, ttl time.Duration) error {
-	if ttl <= 0 {
-		return fmt.Errorf("bitcask: time to live %s is not positive", ttl)
+	if err := checkTTL(ttl); err != nil {
+		return err
 	}
-	s.warnOfShortTTL(ttl)
-	return s.put(key, value, s.Now()+max(1, ttl.Milliseconds()))
+	return s.put(key, value, s.Now()+ttl.Milliseconds())
 }
 
 func (s *Store) put(key, value []byte, expireAt int64) error {

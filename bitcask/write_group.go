@@ -3,7 +3,6 @@ package bitcask
 import (
 	"errors"
 	"sync"
-	"sync/atomic"
 )
 
 // Group commit. With the Durability Always, the writers that wait at the same time form a group.
@@ -24,8 +23,6 @@ type writers struct {
 	// Only the leader uses these. They are kept to save allocations.
 	members []*writer
 	entries []Entry
-
-	warned atomic.Bool // see warnOfShortTTL
 }
 
 // writer is the state of one call of Put, Delete or Write.

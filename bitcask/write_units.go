@@ -10,7 +10,13 @@ import (
 // A time in the wrong unit destroys data without an error: the new value replaces the old one, and
 // has expired already. This file recognizes such times.
 
-const unitAdvice = "a time.Duration counts nanoseconds, so write a minute as time.Minute, not as 60"
+// checkTTL refuses a time to live that is probably a number of seconds.
+func checkTTL(ttl time.Duration) error {
+	if ttl < time.Millisecond {
+		return fmt.Errorf("bitcask: time to live %s is less than a millisecond; a time.Duration counts nanoseconds, so write a minute as time.Minute, not as 60", ttl)
+	}
+	return nil
+}
 
 // checkTimes refuses a batch whose times cannot be meant as ms since 1970.
 func (s *Store) checkTimes(b *Batch) error {
@@ -25,12 +31,4 @@ func (s *Store) checkTimes(b *Batch) error {
 		return fmt.Errorf("bitcask: expireAt %d is long past, and looks like a duration or like seconds: pass time.Now().Add(ttl).UnixMilli(), or 0 for never; nothing was applied", b.soonest)
 	}
 	return nil
-}
-
-// warnOfShortTTL says once that a time to live is probably a number of seconds. It may also be the
-// rest of a longer time, so the write is not refused.
-func (s *Store) warnOfShortTTL(ttl time.Duration) {
-	if ttl < time.Millisecond && !s.writers.warned.Swap(true) {
-		s.logger.Warn("a key gets a time to live of less than a millisecond; "+unitAdvice, "dir", s.path, "ttl", ttl)
-	}
 }

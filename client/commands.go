@@ -415,10 +415,11 @@ func number(n int64) string { return strconv.FormatInt(n, 10) }
 // maxTTL is the longest Duration. TTL returns it for keys that live even longer.
 const maxTTL = time.Duration(1<<63 - 1)
 
-// milliseconds formats a time to live, rounded up so that no key expires too early.
+// milliseconds formats a time to live, rounded up so that no key expires too early. A time below a
+// millisecond is probably a number of seconds, and would destroy the value.
 func milliseconds(ttl time.Duration) (string, error) {
-	if ttl <= 0 {
-		return "", fmt.Errorf("client: a time to live of %v: it must be at least 1 ms", ttl)
+	if ttl < time.Millisecond {
+		return "", fmt.Errorf("client: a time to live of %v: it must be at least 1 ms; a time.Duration counts nanoseconds, so write a minute as time.Minute, not as 60", ttl)
 	}
 	ms := ttl / time.Millisecond
 	if ttl%time.Millisecond > 0 {

@@ -209,6 +209,28 @@ func TestScanGoesThroughAllPages(t *testing.T) {
 	}
 }
 
+func TestTimeToLiveWithoutItsUnitDoesNotDestroyAValue(t *testing.T) {
+	f, c := newPair(t)
+	ctx := t.Context()
+	for _, ttl := range []time.Duration{60, time.Millisecond - 1} {
+		var set, expire Batch
+		set.Set("k", nil, WithTTL(ttl))
+		expire.Expire("k", ttl)
+		errs := map[string]error{"Set": c.Set(ctx, "k", nil, WithTTL(ttl)), "Expire": c.Expire(ctx, "k", ttl)}
+		_, errs["GetExpire"] = c.GetExpire(ctx, "k", ttl)
+		_, errs["Batch.Set"] = c.Run(ctx, &set)
+		_, errs["Batch.Expire"] = c.Run(ctx, &expire)
+		for name, err := range errs {
+			if err == nil || !strings.Contains(err.Error(), "time.Minute") {
+				t.Errorf("%s with %v: %v", name, ttl, err)
+			}
+		}
+	}
+	if sent := f.count("SET") + f.count("PEXPIRE") + f.count("GETEX"); sent > 0 {
+		t.Errorf("%d commands were sent", sent)
+	}
+}
+
 func TestMistakesAreFoundBeforeSending(t *testing.T) {
 	f, c := newPair(t)
 	ctx := context.Background()

@@ -34,6 +34,8 @@ exit code is 1.`,
 				options = append(options, client.WithTTL(ttl))
 			}
 			switch {
+			case ttl != 0 && ttl < time.Millisecond:
+				return cli.Usagef("set: --ttl must be at least 1ms")
 			case ifAbsent && ifPresent:
 				return cli.Usagef("set: --nx and --xx exclude each other: give one")
 			case revision.given && (ifAbsent || ifPresent):
