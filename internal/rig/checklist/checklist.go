@@ -28,7 +28,7 @@ const (
 )
 
 // rights are those of an application in docs/users.md.
-const rights = "+@all -@dangerous +info +role"
+const rights = "+@all -@dangerous -function +info +role"
 
 // CreateUser returns the command that creates User, with the keys and channels that match the
 // patterns. Redis accepts it too.
