@@ -25,7 +25,7 @@ import (
 // Spaces, line ends and a byte order mark around a value do not count. The variables can also be in
 // a file; see Environment.
 func FromEnvironment() (Options, error) {
-	env, err := clientEnv()
+	env, err := input.ClientEnv()
 	if err != nil {
 		return Options{}, err
 	}
@@ -67,21 +67,14 @@ func FromEnvironment() (Options, error) {
 // Environment returns a function like os.LookupEnv that also looks in a file if the environment
 // lacks a variable. RAFTCASK_CLIENT_FILE names the file. The default is .raftcask in the home
 // directory, if it exists. Each line of the file is NAME=value, and may have export, quotes and a
-// comment as in a shell. A line with an unknown name causes a warning in slog.Default.
+// comment as in a shell. A line that would have no effect is an error, and so is a variable of the
+// environment that looks like a misspelling of one that FromEnvironment reads.
 func Environment() (lookup func(name string) (string, bool), err error) {
-	env, err := clientEnv()
+	env, err := input.ClientEnv()
 	if err != nil {
 		return nil, err
 	}
 	return env.Lookup, nil
-}
-
-func clientEnv() (input.Env, error) {
-	env, err := input.ClientEnv()
-	for _, line := range env.Unused {
-		warn(line)
-	}
-	return env, err
 }
 
 func warn(text string) { slog.Warn("raftcask: " + text) }

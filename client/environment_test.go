@@ -1,7 +1,6 @@
 package client
 
 import (
-	"log"
 	"os"
 	"path/filepath"
 	"slices"
@@ -52,12 +51,14 @@ func TestProgramsNeedNoSettingsOfTheirOwn(t *testing.T) {
 	if o := get(); !slices.Equal(o.Addrs, []string{"c:3"}) || o.Username != "app" || o.Password != "of the environment" {
 		t.Errorf("from both: %+v", o)
 	}
-	var logged strings.Builder
-	defer log.SetOutput(log.Writer())
-	log.SetOutput(&logged)
+	t.Setenv("RAFTCASK_TLS_CAFILE", "ca.crt")
+	if o, err := FromEnvironment(); err == nil || !strings.Contains(err.Error(), "RAFTCASK_TLS_CA?") {
+		t.Errorf("with a misspelled variable: %+v, %v", o, err)
+	}
+	t.Setenv("RAFTCASK_TLS_CAFILE", "")
 	t.Setenv("RAFTCASK_CLIENT_FILE", write("unknown", "RAFTCASK_URL=https://wiki.example\nRAFTCASK_TLS=true\n"))
-	if o := get(); o.TLS == nil || !strings.Contains(logged.String(), "line 1: unknown name RAFTCASK_URL") {
-		t.Errorf("with an unknown name: %+v, and the warning %q", o, logged.String())
+	if o, err := FromEnvironment(); err == nil || !strings.Contains(err.Error(), "line 1: unknown name RAFTCASK_URL") {
+		t.Errorf("with an unknown name: %+v, %v", o, err)
 	}
 	t.Setenv("RAFTCASK_CLIENT_FILE", write("other", "PATH=/\n"))
 	if o, err := FromEnvironment(); err == nil {

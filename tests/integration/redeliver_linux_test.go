@@ -161,12 +161,6 @@ func TestJobReturnsIfItsClientHasQuitWhileTheNodeWasFrozen(t *testing.T) {
 	}
 }
 
-func TestNodeWithTheLeftoverOfATemplateStartsAndWarns(t *testing.T) {
-	t.Parallel()
-	n := harness.StartCluster(t, 1, "--redeliver", "${QUEUES}").Nodes[0]
-	n.AwaitLog("leftover of a template")
-}
-
 func startWithSocket(t *testing.T, kind string) (n *harness.Node, dial func() socketWorker) {
 	n = harness.NewCluster(t, 1, "--redeliver", "queue:*").Nodes[0]
 	network, addr, roots := "tcp", n.Resp, x509.NewCertPool()

@@ -90,12 +90,9 @@ func (c *Connection) load(cmd *cobra.Command) error {
 		c.password.Text = url.Password
 		return nil
 	}
-	env, err := input.ClientEnv()
+	env, err := input.ClientEnv(flagset.Overridden(f)...)
 	if err != nil {
 		return Usagef("%v", err)
-	}
-	for _, line := range env.Unused {
-		Say(cmd.ErrOrStderr(), "%s", line)
 	}
 	if err := flagset.LoadEnvironment(f, accessVariables(env.Lookup)); err != nil {
 		return err
@@ -103,7 +100,7 @@ func (c *Connection) load(cmd *cobra.Command) error {
 	if !f.Changed("db") {
 		c.Database = url.Database
 	} else if c.OnKeys && c.addrsGiven && c.namesDB && c.Database != url.Database {
-		Say(cmd.ErrOrStderr(), "warning: --db %d overrides database %d in --addr", c.Database, url.Database)
+		return Usagef("--db %d contradicts database %d in --addr: leave one of them out", c.Database, url.Database)
 	}
 	password, err := env.Password(c.password.Path)
 	if err != nil {

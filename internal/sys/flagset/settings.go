@@ -33,23 +33,51 @@ const (
 )
 
 // LoadSettings sets the flags that are not on the command line. It takes each value from the
-// environment, or else from the file. A mistake is a usage error that names its place.
+// environment, or else from the file. A mistake is a usage error that names its place. The leftover
+// of a template is a mistake too.
 func LoadSettings(flags *pflag.FlagSet, getenv func(string) (string, bool)) error {
-	_, err := ReadSettings(flags, getenv)
+	_, err := load(flags, getenv)
 	return err
 }
 
-// ReadSettings is like LoadSettings, and also reports whether a file without any settings was
-// named.
+// ReadSettings is LoadSettings for a process that has the node's command line. It also refuses
+// misspelled variables, and reports whether a file without any settings was named.
 func ReadSettings(flags *pflag.FlagSet, getenv func(string) (string, bool)) (emptyFile bool, err error) {
+	settings := []string{SecretVariable, PasswordVariable}
+	flags.VisitAll(func(f *pflag.Flag) {
+		if isSetting(f) {
+			settings = append(settings, Variable(f.Name))
+		}
+	})
+	if err := input.CheckVariables(getenv, settings, Overridden(flags)); err != nil {
+		return false, Usagef("%v", err)
+	}
+	return load(flags, getenv)
+}
+
+// Overridden returns the variables that have no effect, because the command line has their flags.
+func Overridden(flags *pflag.FlagSet) (variables []string) {
+	flags.Visit(func(f *pflag.Flag) { // --password-file also overrides RAFTCASK_PASSWORD
+		variables = append(variables, Variable(f.Name), Variable(strings.TrimSuffix(f.Name, "-file")))
+	})
+	return variables
+}
+
+func load(flags *pflag.FlagSet, getenv func(string) (string, bool)) (emptyFile bool, err error) {
 	if err := LoadEnvironment(flags, getenv); err != nil {
 		return false, err
 	}
 	path, err := flags.GetString(ConfigFlag)
-	if err != nil || path == "" {
+	if err != nil {
 		return false, err
 	}
-	return loadFile(flags, path)
+	if path != "" {
+		emptyFile, err = loadFile(flags, path)
+		if err != nil {
+			return false, err
+		}
+	}
+	return emptyFile, checkLeftovers(flags)
 }
 
 func isSetting(f *pflag.Flag) bool { return f != nil && f.Name != "help" && f.Name != CheckFlag }
@@ -75,8 +103,7 @@ func LoadEnvironment(flags *pflag.FlagSet, getenv func(string) (string, bool)) e
 	return failed
 }
 
-// Variable returns the name of the environment variable for a flag. Variables that match no flag
-// are ignored, because Kubernetes adds others such as RAFTCASK_SERVICE_HOST.
+// Variable returns the name of the environment variable for a flag.
 func Variable(flag string) string {
 	return "RAFTCASK_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }

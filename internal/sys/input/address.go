@@ -115,7 +115,7 @@ func ParseTarget(text string) (Target, error) {
 			if first = cmp.Or(first, u); u.Scheme != first.Scheme || u.User != nil && u.User.String() != first.User.String() {
 				return Target{}, errors.New("all URLs must have the scheme and the login of the first one")
 			}
-			if database, _ := databaseOf(u); database != 0 && u != first && database != t.Database {
+			if database, _ := databaseOf(u); len(u.Path) > 1 && u != first && database != t.Database {
 				return Target{}, errors.New("all URLs must have the database of the first one")
 			} else if u == first {
 				t.Database = database

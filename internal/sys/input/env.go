@@ -1,7 +1,6 @@
 package input
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -16,22 +15,24 @@ import (
 const (
 	prefix           = "RAFTCASK_"
 	passwordVariable = prefix + "PASSWORD"
+	fileVariable     = prefix + "CLIENT_FILE"
 )
 
-// clientSettings are the variables of a client, without their prefix.
-var clientSettings = []string{"addr", "user", "password", "password_file", "tls", "tls_ca", "tls_cert", "tls_key"}
+// clientVariables are the settings of a client.
+var clientVariables = []string{
+	prefix + "ADDR", prefix + "USER", passwordVariable, passwordVariable + "_FILE",
+	prefix + "TLS", prefix + "TLS_CA", prefix + "TLS_CERT", prefix + "TLS_KEY",
+}
 
 // otherWords are what other programs call these settings.
 var otherWords = map[string]string{
-	"address": "addr", "addresses": "addr", "host": "addr", "hosts": "addr", "url": "addr", "server": "addr", "endpoint": "addr", "endpoints": "addr",
-	"username": "user", "pass": "password", "auth": "password", "ssl": "tls", "ca": "tls_ca", "cacert": "tls_ca",
+	"ADDRESSES": "ADDR", "HOST": "ADDR", "HOSTS": "ADDR", "URL": "ADDR", "SERVER": "ADDR", "ENDPOINT": "ADDR", "ENDPOINTS": "ADDR",
+	"USERNAME": "USER", "PASS": "PASSWORD", "AUTH": "PASSWORD", "SSL": "TLS", "CA": "TLS_CA", "CACERT": "TLS_CA",
 }
 
 // Env has the variables of a client: those of the process, and below them those of its file.
 type Env struct {
 	file map[string]assignment
-	// Unused has a sentence for each part of the file that has no effect.
-	Unused []string
 }
 
 type assignment struct {
@@ -41,9 +42,18 @@ type assignment struct {
 }
 
 // ClientEnv reads the file that RAFTCASK_CLIENT_FILE names. The default is .raftcask in the home
-// directory, if there is such a file.
-func ClientEnv() (Env, error) {
-	path, err := Path(os.Getenv(prefix + "CLIENT_FILE"))
+// directory, if there is such a file. It refuses a line that would have no effect, and a misspelled
+// variable of the process; see CheckVariables for overridden.
+func ClientEnv(overridden ...string) (Env, error) {
+	env, err := readClientFile()
+	if err != nil {
+		return Env{}, err
+	}
+	return env, CheckVariables(env.Lookup, append([]string{fileVariable}, clientVariables...), overridden)
+}
+
+func readClientFile() (Env, error) {
+	path, err := Path(os.Getenv(fileVariable))
 	if err != nil {
 		return Env{}, fmt.Errorf("RAFTCASK_CLIENT_FILE: %w", err)
 	}
@@ -59,7 +69,7 @@ func ClientEnv() (Env, error) {
 	absent := []error{fs.ErrNotExist, fs.ErrPermission, syscall.ENOTDIR, syscall.EISDIR}
 	if !named && slices.ContainsFunc(absent, func(target error) bool { return errors.Is(err, target) }) {
 		if info, _ := os.Stat(path); info != nil && !info.IsDir() {
-			return Env{Unused: []string{fmt.Sprintf("%v, so the file has no effect", err)}}, nil
+			return Env{}, fmt.Errorf("%w: make the file readable, or name another one in RAFTCASK_CLIENT_FILE", err)
 		}
 		return Env{}, nil
 	}
@@ -95,19 +105,27 @@ func parseEnv(path, text string) (Env, error) {
 		if parts == nil {
 			return Env{}, fmt.Errorf("%s is not RAFTCASK_NAME=value", place)
 		}
-		name := parts[1]
-		setting := strings.ToLower(strings.TrimPrefix(name, prefix))
-		if meant := prefix + strings.ToUpper(cmp.Or(otherWords[setting], Nearest(setting, clientSettings))); meant == prefix {
-			env.Unused = append(env.Unused, fmt.Sprintf("%s: %s is no setting of a client, and has no effect", place, name))
-		} else if meant != name {
-			env.Unused = append(env.Unused, fmt.Sprintf("%s: unknown name %s has no effect: did you mean %s?", place, name, meant))
+		name, value := parts[1], unquote(parts[1], parts[2])
+		if !slices.Contains(clientVariables, name) {
+			return Env{}, fmt.Errorf("%s: %w", place, unknownName(name))
 		}
-		if earlier, twice := env.file[name]; twice {
-			env.Unused = append(env.Unused, fmt.Sprintf("%s sets %s again, so line %d has no effect", place, name, earlier.line))
+		if earlier, twice := env.file[name]; twice && earlier.value != value {
+			return Env{}, fmt.Errorf("%s gives %s another value than line %d: delete one of them", place, name, earlier.line)
 		}
-		env.file[name] = assignment{unquote(name, parts[2]), parts[2], i + 1}
+		env.file[name] = assignment{value, parts[2], i + 1}
 	}
 	return env, nil
+}
+
+func unknownName(name string) error {
+	meant := nearMiss(strings.ToUpper(name), clientVariables)
+	if word, found := otherWords[letters(strings.ToUpper(name))]; found {
+		meant = prefix + word
+	}
+	if meant != "" {
+		return fmt.Errorf("unknown name %s: did you mean %s?", name, meant)
+	}
+	return fmt.Errorf("%s is no setting of a client: delete the line, or use one of %s", name, strings.Join(clientVariables, ", "))
 }
 
 // unquote drops the quotes around a value and a comment after it, as a shell does. A # in a

@@ -117,7 +117,7 @@ func TestAddressesAsOtherProgramsTakeThem(t *testing.T) {
 	}
 	for text, want := range map[string]string{
 		"": "at least one", "7379": "host:port", "::1:7379": "host:port", "a:0": "needs a host and a port", "${HOST}:1": "not expanded",
-		"http://a": "redis://", "redis://a/16": "/0 to /15", "redis://a,redis://b/1": "database of the first", "redis://a?db=1": "no options", "redis://a,rediss://b": "scheme",
+		"http://a": "redis://", "redis://a/16": "/0 to /15", "redis://a,redis://b/1": "database of the first", "redis://a/1,redis://b/0": "database of the first", "redis://a?db=1": "no options", "redis://a,rediss://b": "scheme",
 	} {
 		_, err := ParseTarget(text)
 		wantError(t, text, err, want)
@@ -165,19 +165,23 @@ func TestClientFileIsReadAsAShellWould(t *testing.T) {
 			t.Errorf("%s: got %#v, %v", text, got, err)
 		}
 	}
+}
+
+func TestNoLineOfTheClientFileIsIgnored(t *testing.T) {
 	for text, want := range map[string]string{
-		"\nRAFTCASK_ADDRS=a": "line 2: unknown name RAFTCASK_ADDRS has no effect: did you mean RAFTCASK_ADDR?", "RAFTCASK_HOST=a": "RAFTCASK_ADDR?",
-		"RAFTCASK_addr=a": "RAFTCASK_ADDR?", "RAFTCASK_PASWORD=a": "RAFTCASK_PASSWORD?",
-		"RAFTCASK_ADDR=a\n\nRAFTCASK_ADDR=b": "line 3 sets RAFTCASK_ADDR again, so line 1 has no effect",
+		"\nRAFTCASK_ADDRS=a":                 "line 2: unknown name RAFTCASK_ADDRS: did you mean RAFTCASK_ADDR?",
+		"RAFTCASK_HOST=a":                    "RAFTCASK_ADDR?",
+		"RAFTCASK_addr=a":                    "RAFTCASK_ADDR?",
+		"RAFTCASK_PASWORD=hunter":            "RAFTCASK_PASSWORD?",
+		"RAFTCASK_TLS_CAFILE=a":              "RAFTCASK_TLS_CA?",
+		"RAFTCASK_DATA=a":                    "line 1: RAFTCASK_DATA is no setting of a client",
+		"RAFTCASK_ADDR=a\n\nRAFTCASK_ADDR=b": "line 3 gives RAFTCASK_ADDR another value than line 1",
+		"hunter":                             "line 1 is not",
 	} {
-		if env, err := parseEnv("f", text); err != nil || len(env.Unused) != 1 || !strings.Contains(env.Unused[0], want) {
-			t.Errorf("%q: %v, %v; want the warning %s", text, env.Unused, err, want)
-		}
+		_, err := parseEnv("f", text)
+		wantError(t, text, err, want)
 	}
-	_, err := parseEnv("f", "hunter")
-	wantError(t, "hunter", err, "line 1 is not")
-	const ofANode = "RAFTCASK_DATA=a\nRAFTCASK_SECRET_FILE=b\nRAFTCASK_PEER_ADDR=c\nRAFTCASK_TLS_CLIENT_CA=d\nRAFTCASK_PEER_CA=e\nRAFTCASK_ID=f"
-	if env, err := parseEnv("f", ofANode); err != nil || len(env.Unused) != 6 {
-		t.Errorf("the settings of a node: %v, %v", env.Unused, err)
+	if _, err := parseEnv("f", "RAFTCASK_ADDR=a\nexport RAFTCASK_ADDR='a'"); err != nil {
+		t.Errorf("the same value twice: %v", err)
 	}
 }
