@@ -41,13 +41,7 @@ func Run(ctx context.Context, root *cobra.Command, args []string, stdin io.Reade
 	root.SetIn(stdin)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	if cmd, rest, err := root.Find(args); err == nil && !cmd.DisableFlagParsing {
-		WarnOfRepeats(cmd, rest)
-	}
-	cmd, err := root.ExecuteContextC(ctx)
-	if err == nil && helpReplacesArgument(cmd) {
-		err = Usagef("%s has only shown its help: %s", shortPath(cmd), dashAdvice)
-	}
+	err := execute(ctx, root, args)
 	if err == nil {
 		return ExitDone
 	}
@@ -61,6 +55,19 @@ func Run(ctx context.Context, root *cobra.Command, args []string, stdin io.Reade
 		return ExitUsage
 	}
 	return ExitFailed
+}
+
+func execute(ctx context.Context, root *cobra.Command, args []string) error {
+	if cmd, rest, err := root.Find(args); err == nil && !cmd.DisableFlagParsing {
+		if err := CheckRepeats(cmd, rest); err != nil {
+			return err
+		}
+	}
+	cmd, err := root.ExecuteContextC(ctx)
+	if err == nil && helpReplacesArgument(cmd) {
+		return Usagef("%s has only shown its help: %s", shortPath(cmd), dashAdvice)
+	}
+	return err
 }
 
 // oneLine puts a message on one line, because logs and scripts read lines.

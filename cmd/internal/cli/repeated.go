@@ -1,61 +1,55 @@
 package cli
 
 import (
-	"bytes"
 	"fmt"
-	"os"
-	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/raftcask/raftcask/internal/sys/flagset"
 	"github.com/raftcask/raftcask/internal/sys/input"
-	"github.com/raftcask/raftcask/internal/sys/logging"
 )
 
-// WarnOfRepeats prints a warning for each flag that takes one value, and is given several. The last
-// value wins, because wrapper scripts rely on that.
+const lastWinsAnnotation = "last-flag-wins"
+
+// LastFlagWins exempts a command from CheckRepeats, and returns it. It is for the commands that run
+// nodes, whose wrappers put their own flags first, and let the user's flags override them.
+func LastFlagWins(cmd *cobra.Command) *cobra.Command {
+	if cmd.Annotations == nil {
+		cmd.Annotations = map[string]string{}
+	}
+	cmd.Annotations[lastWinsAnnotation] = "true"
+	return cmd
+}
+
+// CheckRepeats refuses a flag that takes one value, and is given different ones.
 //
 // Run calls it, except for a command that parses its flags itself.
-func WarnOfRepeats(cmd *cobra.Command, args []string) {
-	cmd.InitDefaultHelpFlag()
-	given := map[*pflag.Flag][]string{}
-	err := cmd.Flags().ParseAll(args, func(f *pflag.Flag, text string) error { // it sets no flag
-		given[f] = append(given[f], text)
+func CheckRepeats(cmd *cobra.Command, args []string) error {
+	if cmd.Annotations[lastWinsAnnotation] != "" {
 		return nil
-	})
-	if err != nil {
-		return // the real run reports it
 	}
-	var warnings bytes.Buffer
-	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if values := slices.Compact(given[f]); len(values) > 1 && !addsUp(f) {
-			Say(&warnings, "warning: --%s takes one value, so only the last one counts: %s", f.Name, input.Quote(values[len(values)-1]))
-			if f.Value.Type() == flagset.AddressesKind {
-				Say(&warnings, "to listen on several addresses, separate them by commas")
-			}
+	cmd.InitDefaultHelpFlag()
+	given := map[*pflag.Flag]string{}
+	var refusal error
+	// This sets no flag. The real run reports any other mistake.
+	_ = cmd.Flags().ParseAll(args, func(f *pflag.Flag, text string) error {
+		if earlier, repeated := given[f]; repeated && earlier != text && !addsUp(f) {
+			refusal = Usagef("--%s takes one value, but has %s and %s: give it once", f.Name, input.Quote(earlier), input.Quote(text))
 		}
+		given[f] = text
+		return refusal
 	})
-	if warnings.Len() == 0 {
-		return
-	}
-	// A node must start even if its stderr is a pipe that is full or closed (see Daemon).
-	broken := make(chan os.Signal, 1)
-	signal.Notify(broken, syscall.SIGPIPE)
-	defer signal.Stop(broken)
-	stderr := logging.NewQueue(cmd.ErrOrStderr())
-	_, _ = warnings.WriteTo(stderr) // a queue never fails
-	stderr.Flush(lastWords)
+	return refusal
 }
 
 // addsUp reports whether a flag keeps all its values.
 func addsUp(f *pflag.Flag) bool {
 	_, isSlice := f.Value.(pflag.SliceValue)
-	return isSlice || strings.HasSuffix(f.Value.Type(), ",...")
+	kind := f.Value.Type()
+	return isSlice || kind == "stringArray" || kind == "func" || strings.HasSuffix(kind, ",...")
 }
 
 // Databases is a list of the numbers of databases, separated by commas or given repeatedly.

@@ -80,7 +80,7 @@ An OK means that a majority of the nodes has the write on disk.`,
 		}
 		root.AddCommand(commands...)
 	}
-	add("Node Commands:", serve.New(programVersion()), dev.New(), serve.NewSecret(), serve.NewHealth())
+	add("Node Commands:", cli.LastFlagWins(serve.New(programVersion())), cli.LastFlagWins(dev.New()), serve.NewSecret(), serve.NewHealth())
 	add("Data Commands:", kv.NewGet(), kv.NewSet(), kv.NewDel(), kv.NewList(), kv.NewWatch(), shell.New(), locked.New())
 	add("Cluster Commands:", admin.NewCluster(), admin.NewDoctor(), bench.New())
 	add("Migration Commands:", bulk.NewImport(), bulk.NewExport(), bulk.NewVerify())

@@ -52,7 +52,9 @@ pipe, each value is printed unchanged, on a line of its own.`,
 	cmd.PreRunE = nil
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		flags, words := splitFlags(cmd.Flags(), args)
-		cli.WarnOfRepeats(cmd, flags)
+		if err := cli.CheckRepeats(cmd, flags); err != nil {
+			return err
+		}
 		if err := cmd.Flags().Parse(flags); err != nil {
 			return cmd.FlagErrorFunc()(cmd, err)
 		}
