@@ -12,8 +12,8 @@ import (
 // service, and names with a number, which no setting has.
 var deliberate = regexp.MustCompile(`\d|_(SERVICE|PORT|ENV)(_|$)|_NAME$`)
 
-// CheckVariables refuses a variable of the process that is a near miss of one of the settings, which
-// are names of variables too. Other unknown variables pass: platforms and scripts set their own.
+// CheckVariables refuses a variable of the process that is a near miss of one of the settings,
+// which are names of variables too. Other unknown ones pass: platforms and scripts set their own.
 //
 // A near miss also passes if the right name would change nothing: the variable is empty, the right
 // one has the same value, or the right one is among those that flags override.
