@@ -157,14 +157,14 @@ func trackUnknownWrites(p *program) {
 // may take effect later, once.
 func callFunction(p *program) {
 	const library = "#!lua name=counting\nredis.register_function('count', function(keys) return {%d, redis.call('INCR', keys[1])} end)"
-	db := p.newSDK()
+	db, admin := p.newSDK(), p.net.asOperator().newSDK() // an application may not load functions
 	var loaded, sent, count, unknown int64
 	var mayComeLate []int64
 	p.repeat(500*time.Millisecond, func() {
 		ctx := context.Background()
 		if loaded == 0 || rand.IntN(20) == 0 {
 			sent++
-			_, err := db.Do(ctx, "FUNCTION", "LOAD", "REPLACE", fmt.Sprintf(library, sent))
+			_, err := admin.Do(ctx, "FUNCTION", "LOAD", "REPLACE", fmt.Sprintf(library, sent))
 			if err == nil {
 				loaded = sent
 			} else if errors.Is(err, client.ErrOutcomeUnknown) {
