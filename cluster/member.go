@@ -80,6 +80,14 @@ type Place struct {
 	Alive              bool // according to gossip; a killed node still counts as alive for some seconds
 }
 
+// MemberIDs returns the ids of all members, including this node. It asks no other node.
+func (n *Node) MemberIDs() (ids []string) {
+	for _, server := range n.group.servers() {
+		ids = append(ids, string(server.ID))
+	}
+	return ids
+}
+
 // Places lists the members whose client address is known, including this node, sorted by id.
 func (n *Node) Places() []Place {
 	s := n.group.instance()

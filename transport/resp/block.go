@@ -55,7 +55,8 @@ func (s *Server) clientUnblock(c *session, spec *command.Spec, args [][]byte) co
 	}
 	switch other := s.session(id); {
 	case other == nil && c != nil:
-		return command.Int(sum(c.askOthers(spec, args)))
+		replies, _ := c.askOthers(spec, args)
+		return command.Int(sum(replies))
 	case other != nil && other.client.Unblock(reply):
 		return command.Int(1)
 	}

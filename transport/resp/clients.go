@@ -1,6 +1,7 @@
 package resp
 
 import (
+	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -72,7 +73,8 @@ func (s *Server) clientList(c *session, spec *command.Spec, line [][]byte) comma
 		}
 	}
 	if c != nil && elsewhere {
-		for _, reply := range c.askOthers(spec, line) {
+		replies, _ := c.askOthers(spec, line)
+		for _, reply := range replies {
 			if !add(reply.Text()) {
 				return errLongList
 			}
@@ -93,19 +95,25 @@ var errLongList = command.Err("ERR the list takes more memory than --client-memo
 func (s *Server) clientKill(c *session, spec *command.Spec, line [][]byte) command.Reply {
 	args, elsewhere := line[2:], s.cfg.SingleRedis
 	filters := []clientFilter{byAddress(args[0])}
+	var target killTarget
 	if len(args) > 1 {
-		var id int64
 		var bad *command.Reply
-		if filters, id, bad = killFilters(c, args); bad != nil {
+		if filters, target, bad = killFilters(c, args); bad != nil {
 			return *bad
 		}
-		if id != 0 {
-			elsewhere = s.session(id) == nil
+		elsewhere = elsewhere || target.user
+		if target.id != 0 {
+			elsewhere = s.session(target.id) == nil
 		}
 	}
 	n := s.kill(c, filters)
 	if c != nil && elsewhere {
-		n += sum(c.askOthers(spec, line))
+		replies, silent := c.askOthers(spec, line)
+		n += sum(replies)
+		if target.user && target.id == 0 && len(silent) > 0 { // a count would say that a leaked password is of no use now
+			return command.Err(fmt.Sprintf("ERR no answer from %s, where the user may still be logged in: "+
+				"repeat the command when all members answer; connections closed elsewhere: %d", strings.Join(silent, ", "), n))
+		}
 	}
 	switch {
 	case len(args) > 1:
@@ -120,8 +128,13 @@ func byAddress(addr []byte) clientFilter {
 	return func(other *session) bool { return other.conn.RemoteAddr().String() == string(addr) }
 }
 
-// killFilters also returns the id that the filters name, or 0.
-func killFilters(c *session, args [][]byte) (filters []clientFilter, id int64, bad *command.Reply) {
+// killTarget is what the filters of CLIENT KILL say about the nodes that it concerns.
+type killTarget struct {
+	id   int64 // of one connection, or 0
+	user bool  // a filter names a user
+}
+
+func killFilters(c *session, args [][]byte) (filters []clientFilter, target killTarget, bad *command.Reply) {
 	skipMe := true
 	for ; len(args) >= 2; args = args[2:] {
 		value := args[1]
@@ -130,17 +143,18 @@ func killFilters(c *session, args [][]byte) (filters []clientFilter, id int64, b
 		switch option := args[0]; {
 		case command.IsWord(option, "ID"):
 			if !isNumber || number < 1 {
-				return nil, 0, new(command.Err("ERR client-id should be greater than 0"))
+				return nil, target, new(command.Err("ERR client-id should be greater than 0"))
 			}
-			id, filter = number, func(other *session) bool { return other.id == number }
+			target.id, filter = number, func(other *session) bool { return other.id == number }
 		case command.IsWord(option, "TYPE"):
 			if filter, bad = clientsOfType(value); bad != nil {
-				return nil, 0, bad
+				return nil, target, bad
 			}
 		case command.IsWord(option, "USER"):
 			if c != nil && !c.knowsUser(string(value)) {
-				return nil, 0, new(command.Err("ERR No such user '" + string(value[:min(len(value), 128)]) + "'"))
+				return nil, target, new(command.Err("ERR No such user '" + string(value[:min(len(value), 128)]) + "'"))
 			}
+			target.user = true
 			filter = func(other *session) bool { return other.profile.get().user == string(value) }
 		case command.IsWord(option, "ADDR"):
 			filter = byAddress(value)
@@ -148,20 +162,20 @@ func killFilters(c *session, args [][]byte) (filters []clientFilter, id int64, b
 			filter = func(other *session) bool { return other.conn.LocalAddr().String() == string(value) }
 		case command.IsWord(option, "MAXAGE"):
 			if !isNumber || number < 1 {
-				return nil, 0, new(command.Err("ERR maxage is not an integer or out of range"))
+				return nil, target, new(command.Err("ERR maxage is not an integer or out of range"))
 			}
 			filter = func(other *session) bool { return int64(time.Since(other.created)/time.Second) >= number }
 		case command.IsWord(option, "SKIPME") && (command.IsWord(value, "YES") || command.IsWord(value, "NO")):
 			skipMe = command.IsWord(value, "YES")
 		default:
-			return nil, 0, &errSyntax
+			return nil, target, &errSyntax
 		}
 		filters = append(filters, filter)
 	}
 	if len(args) > 0 {
-		return nil, 0, &errSyntax
+		return nil, target, &errSyntax
 	}
-	return append(filters, func(other *session) bool { return other != c || !skipMe }), id, nil
+	return append(filters, func(other *session) bool { return other != c || !skipMe }), target, nil
 }
 
 func (c *session) knowsUser(name string) bool {

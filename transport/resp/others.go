@@ -1,37 +1,43 @@
 package resp
 
 // This file passes CLIENT LIST, KILL and UNBLOCK on to the other nodes: always with
-// Config.SingleRedis, and otherwise for an id that no client of this node has.
+// Config.SingleRedis, and otherwise for an id that no client of this node has, and to kill a user's
+// connections.
 
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 
 	"github.com/raftcask/raftcask/command"
 )
 
 // Others are the other nodes of a cluster.
 type Others interface {
-	// Ask passes a request to Server.AnswerOther on each node, and returns the answers that come in
-	// time.
-	Ask(ctx context.Context, request []byte) (answers [][]byte)
+	// Ask passes a request to Server.AnswerOther on each node, and returns the answers by the names of
+	// the nodes. A node that has not answered in time has nil.
+	Ask(ctx context.Context, request []byte) (answers map[string][]byte)
 }
 
-// askOthers returns the replies of the other nodes to the command that the client has sent. The
-// client's rights and the arguments must be checked.
-func (c *session) askOthers(spec *command.Spec, args [][]byte) (replies []command.Reply) {
+// askOthers returns the replies of the other nodes to the command that the client has sent, and
+// the names of those that gave none. The client's rights and the arguments must be checked.
+func (c *session) askOthers(spec *command.Spec, args [][]byte) (replies []command.Reply, silent []string) {
 	others := c.srv.cfg.Others
 	if others == nil {
-		return nil
+		return nil, nil
 	}
 	c.finishBatch() // the client's earlier commands must not wait for a node that is silent
 	c.inlet.Taken()
-	for _, answer := range others.Ask(c.client.Context(), command.AppendCalls(nil, []command.Call{{Spec: spec, Args: args}})) {
-		if parsed, err := command.ParseReplies(answer); err == nil && len(parsed) == 1 && !parsed[0].IsErr() {
+	answers := others.Ask(c.client.Context(), command.AppendCalls(nil, []command.Call{{Spec: spec, Args: args}}))
+	for _, node := range slices.Sorted(maps.Keys(answers)) {
+		if parsed, err := command.ParseReplies(answers[node]); err == nil && len(parsed) == 1 && !parsed[0].IsErr() {
 			replies = append(replies, parsed[0])
+		} else {
+			silent = append(silent, node)
 		}
 	}
-	return replies
+	return replies, silent
 }
 
 // sum adds up the replies of nodes that count something. OK counts as 1.
