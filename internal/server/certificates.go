@@ -88,13 +88,6 @@ func (c certificates) flaws() (list []finding) {
 	if c.peers != nil {
 		list = append(list, reviewForPeers(c.peers.Certificates())...)
 	}
-	if c.clients != nil && c.peers != nil {
-		_, ofClients := c.clients.certificates()
-		if _, ofNodes := c.peers.Certificates(); len(certs.Without(ofNodes, ofClients)) < len(ofNodes) {
-			list = append(list, finding{slog.LevelWarn, "--peer-ca and --tls-client-ca share an authority, so each client's certificate is accepted as a node's, " +
-				"and can read and write all data: give the nodes an authority of their own"})
-		}
-	}
 	return list
 }
 

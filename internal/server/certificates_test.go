@@ -48,20 +48,6 @@ func TestNodeSaysWhatOthersWouldRefuseInItsCertificates(t *testing.T) {
 	}
 }
 
-func TestAuthorityOfBothClientsAndNodesIsReported(t *testing.T) {
-	ca := certtest.Authority(t)
-	own := ca.Issue(t, "n1", -time.Hour, certtest.Year)
-	var log strings.Builder
-	cfg := Config{
-		DataDir: t.TempDir(), Resp: Address{Advertise: "n1:1"}, ClientTLS: ClientTLS{Cert: own.Cert, Key: own.Key, CA: ca.Cert},
-		Access: Access{Secret: transport.NewSecret().Text(), PKI: &transport.PKI{Cert: own.Cert, Key: own.Key, CA: ca.Cert}},
-	}
-	cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
-	if err := Check(t.Context(), cfg); err != nil || !strings.Contains(log.String(), "share an authority") {
-		t.Errorf("%v, and the log has %s", err, &log)
-	}
-}
-
 // TestRenewedCertificateIsNoticedHoweverItArrives: all files have the same time and size.
 func TestRenewedCertificateIsNoticedHoweverItArrives(t *testing.T) {
 	ca, dir, quiet := certtest.Authority(t), t.TempDir(), slog.New(slog.DiscardHandler)

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/internal/server/secrets"
 	"github.com/raftcask/raftcask/internal/sys/certs"
 )
 
@@ -26,6 +28,7 @@ type clientTLS struct {
 	files         ClientTLS
 	log           *slog.Logger
 	fingerprintOf func(paths ...string) certs.Fingerprint
+	nodes         *secrets.Keeper // must agree to changed authorities; nil before keepApart
 
 	current atomic.Pointer[loadedTLS]
 	reached atomic.Pointer[certificates] // has the hosts that clients are told; nil until they are known
@@ -55,6 +58,19 @@ func (c ClientTLS) open(log *slog.Logger) (*clientTLS, error) {
 	t := &clientTLS{files: c, log: log, fingerprintOf: certs.FingerprintOf}
 	t.current.Store(new(loadedTLS))
 	return t, t.read()
+}
+
+// keepApart returns an error if the certificates of clients would pass as those of nodes. From now
+// on, a change of either side's files with that result is refused. No client may connect before.
+func (t *clientTLS) keepApart(nodes *secrets.Keeper) error {
+	if t == nil {
+		return nil
+	}
+	t.nodes = nodes
+	if err := nodes.ReserveForClients(t.current.Load().authorities); err != nil {
+		return fmt.Errorf("%w: %w", cluster.ErrConfig, err)
+	}
+	return nil
 }
 
 // config returns the configuration for listeners, nil without TLS. At each connection, it looks for
@@ -150,6 +166,11 @@ func (t *clientTLS) read() error {
 			}
 		}
 		next.ClientAuth, next.ClientCAs = tls.RequireAndVerifyClientCert, certs.Pool(authorities)
+	}
+	if t.nodes != nil { // the last check, because it takes effect
+		if err := t.nodes.ReserveForClients(authorities); err != nil {
+			return err
+		}
 	}
 	for _, text := range unused { // only now: a wrong file is read again at each connection
 		t.log.Warn("a part of a certificate or key file is ignored", "detail", text)

@@ -92,6 +92,7 @@ type Keeper struct {
 	proven  bool                      // the secret in use is the cluster's, so no file replaces it
 	met     bool                      // another node has accepted this one
 	pki     certs.Loaded              // the certificates in use, if there is a PKI
+	clients []*x509.Certificate       // the authorities of clients, which pki must not trust
 	unused  error                     // why the files are not in use, or nil
 
 	// Only one goroutine at a time may call Read or Watch, which use these.

@@ -9,7 +9,7 @@ package secrets
 //	the end of an authority              when no member needs it any more
 //
 // A node that has met no other one, or whose certificate has expired, has nothing to lose, and
-// takes the files as they are.
+// takes the files as they are. No node ever trusts an authority of its clients.
 
 import (
 	"context"
@@ -34,6 +34,18 @@ type Members struct {
 
 // UseMembers must be called before Watch. Without it, the node counts as alone.
 func (a *Keeper) UseMembers(m Members) { a.members = m }
+
+// ReserveForClients sets the authorities of this node's clients, unless those of the nodes include
+// one. The Keeper decides for both sides, because their files may change at the same time.
+func (a *Keeper) ReserveForClients(authorities []*x509.Certificate) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if err := certs.CheckApart(a.pki.Authorities, authorities); err != nil {
+		return err
+	}
+	a.clients = authorities
+	return nil
+}
 
 var (
 	errWithdrawn = errors.New("--peer-ca has an authority that was withdrawn: take it out, or restart the node to trust it again")
@@ -76,15 +88,26 @@ func (a *Keeper) renew(ctx context.Context) (changed bool, _ error) {
 	if same(certs.Chain(next.Pair), certs.Chain(now.Pair)) && same(next.Authorities, now.Authorities) {
 		return false, left
 	}
+	if err := a.usePKI(next); err != nil {
+		a.files = certs.Fingerprint{} // the clients' file may change
+		return false, err
+	}
 	for _, text := range next.Unused {
 		a.log.Warn("a part of a certificate or key file is ignored", "detail", text)
 	}
+	return true, left
+}
+
+func (a *Keeper) usePKI(next certs.Loaded) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.pki = next; a.secrets == nil { // Open has not read the secret yet
-		return true, nil
+	if err := certs.CheckApart(next.Authorities, a.clients); err != nil {
+		return err
 	}
-	return true, errors.Join(left, a.credentials.UseLoaded(a.secrets, next))
+	if a.pki = next; a.secrets == nil { // Open has not read the secret yet
+		return nil
+	}
+	return a.credentials.UseLoaded(a.secrets, next)
 }
 
 // safePart returns the next state on the way from now to wanted, and why that is not wanted itself.

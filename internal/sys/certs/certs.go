@@ -118,6 +118,22 @@ func Signer(chain, authorities []*x509.Certificate) *x509.Certificate {
 	return paths[0][len(paths[0])-1]
 }
 
+// CheckApart returns an error if the authorities of the nodes would accept the certificates of
+// clients. No user's permissions apply at the peer port.
+func CheckApart(ofNodes, ofClients []*x509.Certificate) error {
+	for _, c := range ofClients {
+		if Has(ofNodes, c) || slices.ContainsFunc(ofNodes, func(above *x509.Certificate) bool { return signedBy(c, above) }) {
+			return fmt.Errorf("--peer-ca trusts the authority %q of --tls-client-ca, so each client's certificate would pass as a node's: "+
+				"give the nodes an authority of their own, or drop --peer-cert, --peer-key and --peer-ca on all nodes", c.Subject)
+		}
+	}
+	return nil
+}
+
+func signedBy(c, authority *x509.Certificate) bool {
+	return slices.Equal(c.RawIssuer, authority.RawSubject) && authority.CheckSignature(c.SignatureAlgorithm, c.RawTBSCertificate, c.Signature) == nil
+}
+
 // ForServers reports whether clients would accept a certificate's extended key usage.
 func ForServers(c *x509.Certificate) bool {
 	return len(c.ExtKeyUsage) == 0 || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageServerAuth) || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny)

@@ -28,10 +28,20 @@ type Pair struct {
 // Authority returns a new authority.
 func Authority(t testing.TB) Pair {
 	t.Helper()
-	return sign(t, nil, &x509.Certificate{
-		Subject: pkix.Name{CommonName: "authority"}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
+	return sign(t, nil, authority("authority"))
+}
+
+// Intermediate returns a new authority below p.
+func (p Pair) Intermediate(t testing.TB) Pair {
+	t.Helper()
+	return sign(t, &p, authority("intermediate"))
+}
+
+func authority(name string) *x509.Certificate {
+	return &x509.Certificate{
+		Subject: pkix.Name{CommonName: name}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 		NotBefore: time.Now().Add(-Year), NotAfter: time.Now().Add(2 * Year),
-	})
+	}
 }
 
 // Issue signs a certificate for a host name. Its times count from now.
@@ -54,10 +64,26 @@ func (p Pair) Expired(t testing.TB) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
 }
 
+// Revoke returns the text of a revocation list with the serial numbers of some certificates. The
+// list is past the date of its next update.
+func (p Pair) Revoke(t testing.TB, revoked ...Pair) string {
+	t.Helper()
+	list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: time.Now().Add(-time.Hour), NextUpdate: time.Now().Add(-time.Minute)}
+	for _, r := range revoked {
+		list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, x509.RevocationListEntry{SerialNumber: r.Parsed.SerialNumber, RevocationTime: list.ThisUpdate})
+	}
+	der, err := x509.CreateRevocationList(rand.Reader, list, p.Parsed, p.private)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: der}))
+}
+
 func sign(t testing.TB, by *Pair, template *x509.Certificate) Pair {
 	t.Helper()
 	public, private, err1 := ed25519.GenerateKey(rand.Reader)
-	if template.SerialNumber = big.NewInt(1); by == nil {
+	template.SerialNumber = new(big.Int).SetBytes(append([]byte{1}, public[:8]...)) // random, and of one length
+	if by == nil {
 		by = &Pair{Parsed: template, private: private}
 	}
 	der, err2 := x509.CreateCertificate(rand.Reader, template, by.Parsed, public, by.private)
