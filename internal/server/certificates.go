@@ -87,6 +87,9 @@ func (c certificates) flaws() (list []finding) {
 	}
 	if c.peers != nil {
 		list = append(list, reviewForPeers(c.peers.Certificates())...)
+		if err := c.peers.CheckRevoked(); err != nil {
+			list = append(list, finding{slog.LevelError, fmt.Sprintf("--peer-cert: %v in --peer-ca: get a new one", err)})
+		}
 	}
 	return list
 }
@@ -119,12 +122,13 @@ func reviewForPeers(chain, authorities []*x509.Certificate) []finding {
 }
 
 // watch logs each new finding until ctx ends. It also takes up renewed files while no client
-// connects.
+// connects, and ends the connections of revoked clients.
 func (c certificates) watch(ctx context.Context, log *slog.Logger) {
 	var logged map[finding]time.Time
 	for {
 		if c.clients != nil {
 			c.clients.latest()
+			c.clients.closeRevoked()
 		}
 		now, current := time.Now(), map[finding]time.Time{}
 		for _, f := range c.review(now) {

@@ -34,6 +34,8 @@ type clientTLS struct {
 	reached atomic.Pointer[certificates] // has the hosts that clients are told; nil until they are known
 	unused  atomic.Pointer[string]       // why the changed files cannot be used, or nil
 
+	certified certifiedConns
+
 	mu      sync.Mutex    // guards the next two fields
 	reading chan struct{} // closed when the files have been read again; nil while nobody reads them
 	began   time.Time
@@ -43,6 +45,7 @@ type clientTLS struct {
 type loadedTLS struct {
 	config             *tls.Config
 	chain, authorities []*x509.Certificate // those in config
+	revoked            certs.Revoked
 	fingerprint        certs.Fingerprint
 }
 
@@ -80,9 +83,9 @@ func (t *clientTLS) config(pace func()) *tls.Config {
 	if t == nil {
 		return nil
 	}
-	return &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+	return &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		pace()
-		return t.latest(), nil
+		return t.refuseRevoked(t.latest(), hello.Conn), nil
 	}}
 }
 
@@ -156,8 +159,9 @@ func (t *clientTLS) read() error {
 	}
 	next := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}}
 	var authorities []*x509.Certificate
+	var revoked certs.Revoked
 	if t.files.CA != "" {
-		if authorities, err = certs.LoadAuthorities(t.files.CA, note); err != nil {
+		if authorities, revoked, err = certs.LoadTrust(t.files.CA, note); err != nil {
 			return fmt.Errorf("--tls-client-ca: %w", err)
 		}
 		if now := time.Now(); old.config != nil && certs.ValidityOfAny(old.authorities).Check(now) == nil {
@@ -179,7 +183,7 @@ func (t *clientTLS) read() error {
 		t.log.Info("reloaded the TLS files: new connections of clients use them")
 		t.warnOfAuthorities(old, certs.Chain(pair), authorities)
 	}
-	t.current.Store(&loadedTLS{next, certs.Chain(pair), authorities, fingerprint})
+	t.current.Store(&loadedTLS{next, certs.Chain(pair), authorities, revoked, fingerprint})
 	return nil
 }
 

@@ -4,9 +4,10 @@ package secrets
 // node takes each part of them only when that cuts no member off:
 //
 //	a new authority                      at once, unless it has signed for this node and was withdrawn
-//	a certificate of the same authority  at once
+//	a certificate of the same authority  at once, unless it is revoked
 //	a certificate of another authority   when all members accept it
 //	the end of an authority              when no member needs it any more
+//	a revocation list                    at once, because it is meant to cut a node off
 //
 // A node that has met no other one, or whose certificate has expired, has nothing to lose, and
 // takes the files as they are. No node ever trusts an authority of its clients.
@@ -50,6 +51,7 @@ func (a *Keeper) ReserveForClients(authorities []*x509.Certificate) error {
 var (
 	errWithdrawn = errors.New("--peer-ca has an authority that was withdrawn: take it out, or restart the node to trust it again")
 	errRefused   = errors.New("--peer-cert waits until all members answer and accept it: put its authority into --peer-ca on all nodes, before any restart")
+	errRevoked   = errors.New("--peer-cert is revoked: get a new one, before any restart")
 	errNeeded    = errors.New("an authority that --peer-ca lacks now is trusted until all members answer and have certificates of another: " +
 		"give all nodes their new --peer-cert, before any restart")
 )
@@ -85,7 +87,7 @@ func (a *Keeper) renew(ctx context.Context) (changed bool, _ error) {
 		a.files = certs.Fingerprint{}
 	}
 	same := func(a, b []*x509.Certificate) bool { return slices.EqualFunc(a, b, (*x509.Certificate).Equal) }
-	if same(certs.Chain(next.Pair), certs.Chain(now.Pair)) && same(next.Authorities, now.Authorities) {
+	if same(certs.Chain(next.Pair), certs.Chain(now.Pair)) && same(next.Authorities, now.Authorities) && next.Revoked.Equal(now.Revoked) {
 		return false, left
 	}
 	if err := a.usePKI(next); err != nil {
@@ -118,6 +120,9 @@ func (a *Keeper) safePart(ctx context.Context, now, wanted certs.Loaded, signer 
 	if len(next.Authorities) < len(wanted.Authorities) {
 		left = errWithdrawn
 	}
+	if next.Revoked.Check(certs.Chain(next.Pair)) != nil {
+		next.Pair, left = now.Pair, errors.Join(left, errRevoked)
+	}
 	// Another certificate with the same key may have expired, or have another name.
 	ending := slices.DeleteFunc(slices.Clone(now.Authorities), func(c *x509.Certificate) bool { return slices.ContainsFunc(next.Authorities, c.Equal) })
 	renewed := certs.Has([]*x509.Certificate{signer}, certs.Signer(certs.Chain(next.Pair), next.Authorities))
@@ -138,6 +143,7 @@ func (a *Keeper) safePart(ctx context.Context, now, wanted certs.Loaded, signer 
 	}
 	if len(ending) > 0 && (needed || held) {
 		next.Authorities, left = append(next.Authorities, ending...), errors.Join(left, errNeeded)
+		next.Revoked = next.Revoked.With(now.Revoked, ending)
 	}
 	return next, left
 }

@@ -22,6 +22,9 @@ func Advice(err error, cfg *tls.Config) string {
 	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
 		return "this port has no TLS: connect without --tls, --tls-ca and rediss:// (Options.TLS), or give the node --tls-cert"
 	}
+	if errors.Is(err, ErrRevoked) {
+		return "give the node a new --tls-cert"
+	}
 	if _, ok := errors.AsType[x509.HostnameError](err); ok {
 		return "connect to a name that the node's certificate has, and let the node advertise that name with --resp-advertise"
 	}
@@ -80,6 +83,8 @@ func adviceForAlert(alert string, cfg *tls.Config) string {
 	switch {
 	case strings.Contains(alert, "expired certificate"):
 		advice = given + "or its authority has expired, or is not valid yet, by the node's clock: check that clock, and the node's --tls-client-ca"
+	case strings.Contains(alert, "bad certificate") && len(chain) > 0:
+		advice = given + "is revoked in the node's --tls-client-ca, or its authority may not sign it: get a new one"
 	case cfg.GetClientCertificate != nil:
 		advice = needsCertificate + ", with the extended key usage clientAuth: GetClientCertificate of Options.TLS has returned no such certificate"
 	case len(chain) > 0:

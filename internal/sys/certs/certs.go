@@ -76,20 +76,37 @@ func LoadAuthorities(path string, warn func(string)) ([]*x509.Certificate, error
 	return list, err
 }
 
+// LoadTrust reads the certificates of one or more authorities, and their revocation lists.
+func LoadTrust(path string, warn func(string)) (authorities []*x509.Certificate, revoked Revoked, err error) {
+	file, err := readPEM(path)
+	if err != nil {
+		return nil, nil, err
+	}
+	if authorities, err = file.takeCertificates(); err != nil {
+		return nil, nil, err
+	}
+	if revoked, err = file.takeRevoked(authorities); err != nil {
+		return nil, nil, err
+	}
+	file.warnOfRest(warn)
+	return authorities, revoked, nil
+}
+
 // Loaded is a certificate with its key, and the authorities that its owner trusts.
 type Loaded struct {
 	Pair        tls.Certificate
 	Authorities []*x509.Certificate
+	Revoked     Revoked
 	Unused      []string // a sentence for each part of the files that has no effect
 }
 
-// Load is LoadPair and LoadAuthorities.
+// Load is LoadPair and LoadTrust.
 func Load(cert, key, authorities string) (l Loaded, err error) {
 	note := func(text string) { l.Unused = append(l.Unused, text) }
 	if l.Pair, err = LoadPair(cert, key, note); err != nil {
 		return l, err
 	}
-	l.Authorities, err = LoadAuthorities(authorities, note)
+	l.Authorities, l.Revoked, err = LoadTrust(authorities, note)
 	return l, err
 }
 

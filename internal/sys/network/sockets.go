@@ -150,16 +150,25 @@ func (s *Sockets) CutOff() {
 
 // addConn tracks conn, and returns the connection to use instead.
 func (s *Sockets) addConn(conn net.Conn) net.Conn {
-	if system, ok := conn.(syscall.Conn); ok {
-		s.Add(conn.Close, func() bool {
-			raw, err := system.SyscallConn()
-			return err != nil || raw.Control(func(uintptr) {}) != nil // no system call
-		})
-		return conn
+	if _, ok := conn.(syscall.Conn); !ok {
+		conn = &simulatedConn{Conn: conn}
 	}
-	c := &simulatedConn{Conn: conn}
-	s.Add(c.Close, c.closed.Load)
-	return c
+	s.Add(conn.Close, func() bool { return Closed(conn) })
+	return conn
+}
+
+// Closed reports whether this side has closed a connection of a Sockets, which may be wrapped.
+func Closed(conn net.Conn) bool {
+	switch c := conn.(type) {
+	case *simulatedConn:
+		return c.closed.Load()
+	case interface{ NetConn() net.Conn }:
+		return Closed(c.NetConn())
+	case syscall.Conn:
+		raw, err := c.SyscallConn()
+		return err != nil || raw.Control(func(uintptr) {}) != nil // no system call
+	}
+	return false
 }
 
 // simulatedConn is a connection without a descriptor that could tell whether it is closed.
