@@ -94,10 +94,15 @@ func (w *settingsWatch) lookAtFiles() {
 		w.add("the file of settings has changed since the node's start", `Run "raftcask serve --config `+from.File+` --check", and restart the node.`)
 	}
 	secret, err := w.secrets.Ignored()
-	if secret {
+	if w.secrets.Edited() {
 		w.found = append(w.found, vitals.Ignored{
-			Logged: true, Text: "the secret in the configuration is not the cluster's, and is not used",
-			Remedy: `Put there what "raftcask secret --data DIR" prints. Only "raftcask cluster rotate-secret" changes the secret.`,
+			Logged: true, Harmful: true, Text: "the edited secret is not in use yet, so the old one still opens the cluster",
+			Remedy: `Give it to every member; the leader's log says who lacks it. Or run "raftcask cluster rotate-secret".`,
+		})
+	} else if secret {
+		w.found = append(w.found, vitals.Ignored{
+			Logged: true, Text: "the secret in the configuration is stale, and is not used",
+			Remedy: `Put there what "raftcask secret --data DIR" prints, or give all members a new one.`,
 		})
 	}
 	unused := func(what, why string) {

@@ -1,6 +1,7 @@
 // Package secrets has what the nodes of a cluster recognize each other by. A Keeper reads this
 // node's secret and certificates, and looks out for changes of their files (access.go,
-// renewal.go). A Rotator gives all nodes a new secret while the cluster runs (rotation.go).
+// renewal.go). A Rotator gives all nodes a new secret while the cluster runs (rotation.go): a
+// random one, or one that the operator has given to each member (edit.go).
 package secrets
 
 import (
@@ -24,8 +25,8 @@ import (
 // Access says how the nodes of a cluster recognize each other. With the zero value they trust
 // everybody who reaches them.
 type Access struct {
-	// SecretFile names the file with the cluster's secret. A change of it counts only until the
-	// node has met another one.
+	// SecretFile names the file with the cluster's secret. Once the node has met another one, a
+	// change of the file takes effect only when all members have it.
 	SecretFile string
 	// Secret has the text of such a file, for a node without one.
 	Secret string
@@ -95,6 +96,9 @@ type Keeper struct {
 	clients []*x509.Certificate       // the authorities of clients, which pki must not trust
 	unused  error                     // why the files are not in use, or nil
 
+	remembered [2]transport.Secret // the secret in use and the configured one, when edited was set
+	edited     string              // the fingerprint of the configured secret, if that is an edit
+
 	// Only one goroutine at a time may call Read or Watch, which use these.
 	members Members
 	files   certs.Fingerprint   // of the files of the PKI, if all of them are in use; otherwise zero
@@ -111,11 +115,20 @@ func Open(a Access, fs vfs.FS, dir string, log *slog.Logger) (*Keeper, error) {
 	if _, err := current.Read(); err != nil {
 		return nil, err
 	}
-	if current.rotated != nil {
-		log.Warn("the secret in the configuration is not the cluster's, and is not used: "+
-			"\"raftcask secret --data DIR\" prints the right one", "file", filepath.Join(dir, SecretFile))
-	}
+	current.logUnused(log)
 	return current, nil
+}
+
+// logUnused says why the configured secret is not in use, if it is not.
+func (a *Keeper) logUnused(log *slog.Logger) {
+	switch _, used := a.configured(); {
+	case used:
+	case a.Edited():
+		log.Info("the edited secret takes effect when all members have it; \"raftcask cluster rotate-secret\" needs no edits")
+	default:
+		log.Warn("the secret in the configuration is stale, and is not used: "+
+			"\"raftcask secret --data DIR\" prints the cluster's", "file", filepath.Join(a.dir, SecretFile))
+	}
 }
 
 // Reopen prepares for a restart within the process, perhaps with another data directory. The node
@@ -123,6 +136,7 @@ func Open(a Access, fs vfs.FS, dir string, log *slog.Logger) (*Keeper, error) {
 func (a *Keeper) Reopen(fs vfs.FS) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	a.remembered = [2]transport.Secret{}
 	if a.fs, a.gossip = fs, nil; a.credentials != nil {
 		_, _ = a.readLocked(false) // Watch reports the error
 	}
@@ -136,6 +150,9 @@ func (a *Keeper) read(ctx context.Context) (changed bool, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	changed, err = a.readLocked(false)
+	if err == nil {
+		a.rememberLocked()
+	}
 	a.unused = errors.Join(err, left)
 	return changed || renewed, a.unused
 }
@@ -244,6 +261,7 @@ func (a *Keeper) rotate(next *secretRing) error {
 		return fmt.Errorf("keep the new secret: %w", err)
 	}
 	_, err := a.readLocked(true)
+	a.rememberLocked()
 	return err
 }
 
@@ -274,12 +292,10 @@ func (a *Keeper) Watch(ctx context.Context, log *slog.Logger, met func() bool) {
 		if changed {
 			log.Info("new connections between nodes use the changed secret or certificate")
 		}
-		now, used := a.configured()
-		if !used && now != given {
-			log.Warn("the changed secret in the configuration is not used, because the other nodes would not accept it: "+
-				"use \"raftcask cluster rotate-secret\" to change the secret", "file", filepath.Join(a.dir, SecretFile))
+		if now, _ := a.configured(); now != given {
+			given = now
+			a.logUnused(log)
 		}
-		given = now
 		if err != nil && err.Error() != last && ctx.Err() == nil {
 			log.Warn("the changed secret or certificate is not used", "error", err)
 		}
@@ -288,16 +304,34 @@ func (a *Keeper) Watch(ctx context.Context, log *slog.Logger, met func() bool) {
 			last = err.Error()
 		}
 	}
+	a.keepForNextStart(log)
+}
+
+// keepForNextStart stores the cluster's secret if the file was edited just before the node stops.
+// The node would otherwise start with a secret that no other one accepts yet.
+func (a *Keeper) keepForNextStart(log *slog.Logger) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if !a.met || input.OnlyOnce(a.from.SecretFile) {
+		return
+	}
+	if now, err := a.from.secret(); err != nil || now == a.given {
+		return
+	}
+	if _, err := a.readLocked(false); err != nil {
+		log.Warn("the changed secret or certificate is not used", "error", err)
+	}
 }
 
 func (a *Keeper) prove() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.proven, a.met = true, true
+	a.rememberLocked() // before the file is read again, so that an edit counts from now on
 }
 
-// Ignored reports whether the node ignores the secret in its configuration, and why it does not use
-// its files as they are.
+// Ignored reports whether the node does not use the secret in its configuration, and why it does
+// not use its files as they are.
 func (a *Keeper) Ignored() (secret bool, files error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

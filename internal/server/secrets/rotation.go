@@ -18,6 +18,7 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/wait"
 	"github.com/raftcask/raftcask/transport"
 )
 
@@ -197,6 +198,12 @@ type secretRequest struct {
 	Again  bool        `json:"again,omitempty"`  // the operator has asked before, so start no new change
 }
 
+// secretAnswer is a node's progress. It has only fingerprints.
+type secretAnswer struct {
+	secretRing
+	Edited string `json:"edited,omitempty"` // the configured secret, if it waits to take effect
+}
+
 // Rotator takes part in changes of the secret, and directs them while this node leads.
 type Rotator struct {
 	Keeper  *Keeper
@@ -205,7 +212,7 @@ type Rotator struct {
 	GroupID uint32
 	Log     *slog.Logger
 
-	rotating sync.Mutex // held during a change of the secret
+	rotating wait.Mutex // held during a change of the secret
 }
 
 // ErrNoLeader means that a change was not begun or continued, because this node knows no leader.
@@ -237,16 +244,11 @@ func (s *Rotator) rotate(ctx context.Context, again bool) (Rotation, error) {
 	s.rotating.Lock() // one change at a time; ctx limits how long it takes
 	defer s.rotating.Unlock()
 	for began := time.Now(); ; {
-		members, err := s.confirmedMembers(ctx)
+		all, err := s.survey(ctx)
 		if err != nil {
 			return Rotation{}, err
 		}
 		own := s.Keeper.ring()
-		all := make([]*standing, len(members))
-		for i, m := range members {
-			all[i] = &standing{Status: m}
-		}
-		s.askMembers(ctx, all, secretRequest{})
 		pair := changeOf(&own, all, again)
 		if own.step(pair) == 0 { // the leader takes the first step alone, which begins the change
 			first := ringAt(1, pair)
@@ -280,9 +282,9 @@ func (s *Rotator) rotate(ctx context.Context, again bool) (Rotation, error) {
 // change outlasts a request. A caller that has got no answer begins another change, and so would never end.
 const reportAfter = 2 * time.Second
 
-// confirmedMembers makes sure that this node still leads, and returns the members. The
+// survey makes sure that this node still leads, and asks the members for their progress. The
 // configuration of a deposed leader could still include a node that was removed.
-func (s *Rotator) confirmedMembers(ctx context.Context) ([]cluster.Status, error) {
+func (s *Rotator) survey(ctx context.Context) (all []*standing, _ error) {
 	node := s.Node
 	if err := node.Freshen(ctx); err != nil {
 		return nil, err
@@ -290,8 +292,13 @@ func (s *Rotator) confirmedMembers(ctx context.Context) ([]cluster.Status, error
 	if !node.Group().IsLeader() {
 		return nil, errors.New("another node leads now; repeat the command")
 	}
-	members := node.Members(ctx).Members
-	return slices.DeleteFunc(members, func(m cluster.Status) bool { return m.Vote == cluster.NotMember }), nil
+	for _, m := range node.Members(ctx).Members {
+		if m.Vote != cluster.NotMember {
+			all = append(all, &standing{Status: m})
+		}
+	}
+	s.askMembers(ctx, all, secretRequest{})
+	return all, nil
 }
 
 // changeOf returns the old and the new secret of the change. The old one is "" if this node has
@@ -319,8 +326,9 @@ func changeOf(own *secretRing, all []*standing, again bool) []string {
 // standing is the progress of a member, or why it is not known.
 type standing struct {
 	cluster.Status
-	ring secretRing // fingerprints
-	err  error
+	ring   secretRing // fingerprints
+	edited string     // see secretAnswer
+	err    error
 }
 
 // progressOf returns the progress of the change, and the members that must take the next step
@@ -369,14 +377,13 @@ func (s *Rotator) askMembers(ctx context.Context, members []*standing, req secre
 	var asking sync.WaitGroup
 	for _, m := range members {
 		asking.Go(func() {
+			var answer secretAnswer
 			if m.RaftID == s.Node.ID() {
-				m.ring, m.err = s.rotateSecret(req.Step)
-				return
+				answer, m.err = s.rotateSecret(req.Step)
+			} else if m.err = s.callSecret(ctx, m.RaftID+"@"+m.PeerAddr, req, &answer); m.err == nil {
+				m.err = answer.checkShape()
 			}
-			m.ring = secretRing{}
-			if m.err = s.callSecret(ctx, m.RaftID+"@"+m.PeerAddr, req, &m.ring); m.err == nil {
-				m.err = m.ring.checkShape()
-			}
+			m.ring, m.edited = answer.secretRing, answer.Edited
 		})
 	}
 	asking.Wait()
@@ -412,24 +419,25 @@ func (s *Rotator) Serve(ctx context.Context, from transport.Hello, data []byte) 
 	if id, _, _, ok := s.Node.Group().Leader(); req.Step != nil && (!ok || id != from.NodeID || id == s.Node.ID()) {
 		return nil, fmt.Errorf("%s does not lead, and only the leader gives out a secret", datadir.NameOf(from.NodeID))
 	}
-	ring, err := s.rotateSecret(req.Step)
+	answer, err := s.rotateSecret(req.Step)
 	if err != nil {
 		return nil, err
 	}
-	return json.Marshal(ring)
+	return json.Marshal(answer)
 }
 
 // rotateSecret takes the next step, if there is one, and returns this node's progress.
-func (s *Rotator) rotateSecret(next *secretRing) (secretRing, error) {
+func (s *Rotator) rotateSecret(next *secretRing) (secretAnswer, error) {
 	if next != nil {
 		if _, err := next.parse(); err != nil {
-			return secretRing{}, err
+			return secretAnswer{}, err
 		}
 		if err := s.Keeper.rotate(next); err != nil {
-			return secretRing{}, err
+			return secretAnswer{}, err
 		}
 		s.Log.Info("the cluster changes its secret", "this_node", stepNames[next.step(next.pair())])
 	}
 	ring := s.Keeper.ring()
-	return ring.fingerprints(), nil
+	_, edited := s.Keeper.edit()
+	return secretAnswer{ring.fingerprints(), edited}, nil
 }

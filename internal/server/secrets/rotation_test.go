@@ -114,9 +114,8 @@ func TestChangeIsNotDoneWhileNobodyKnowsTheMembers(t *testing.T) {
 	}
 }
 
-// TestChangedConfigurationIsNotIgnoredInSilence: an operator replaces a leaked secret in the files
-// of all nodes. But the nodes got the leaked secret by an earlier change, not from the files, and
-// go on using it.
+// TestChangedConfigurationIsNotIgnoredInSilence: an operator replaces a leaked secret in a node's
+// file. The node got the leaked secret by an earlier change, and uses it until all have the edit.
 func TestChangedConfigurationIsNotIgnoredInSilence(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
@@ -152,7 +151,7 @@ func TestChangedConfigurationIsNotIgnoredInSilence(t *testing.T) {
 		configure(next)
 		time.Sleep(2 * accessCheck)
 		synctest.Wait()
-		if n := strings.Count(said.String(), "is not used"); n != 1 {
+		if n := strings.Count(said.String(), "takes effect when all members have it"); n != 1 {
 			t.Errorf("it says so %d times: %s", n, &said)
 		}
 	})

@@ -81,7 +81,8 @@ func VolatileData(storage string) (problem, remedy string) {
 type Ignored struct {
 	Text   string `json:"text"`
 	Remedy string `json:"remedy"`
-	// Harmful: the node's next start may fail or cut it off. Otherwise the state may be intended.
+	// Harmful: the node's next start may fail or cut it off, or a replaced secret still works.
+	// Otherwise the state may be intended.
 	Harmful bool `json:"harmful,omitempty"`
 	// Logged: the part that knows the cause writes its own line to the log.
 	Logged bool `json:"-"`
