@@ -15,8 +15,8 @@ import (
 
 // Others are the other nodes of a cluster.
 type Others interface {
-	// Ask passes a request to Server.AnswerOther on each node, and returns the answers by the names of
-	// the nodes. A node that has not answered in time has nil.
+	// Ask passes a request to Server.AnswerOther on each node, and returns the answers by the names
+	// of the nodes. A node that has not answered in time has nil.
 	Ask(ctx context.Context, request []byte) (answers map[string][]byte)
 }
 
