@@ -85,11 +85,14 @@ func warn(text string) { slog.Warn("raftcask: " + text) }
 func LoadTLS(ca, cert, key string) (*tls.Config, error) {
 	cfg := &tls.Config{MinVersion: tls.VersionTLS12}
 	if ca != "" {
-		authorities, err := certs.LoadAuthorities(ca, warn)
+		authorities, revoked, err := certs.LoadTrust(ca, warn)
 		if err != nil {
 			return nil, err
 		}
 		cfg.RootCAs = certs.Pool(authorities)
+		if len(revoked) > 0 {
+			cfg.VerifyConnection = func(state tls.ConnectionState) error { return revoked.Check(state.VerifiedChains...) }
+		}
 	}
 	if cert != "" {
 		pair, err := certs.LoadPair(cert, key, warn)

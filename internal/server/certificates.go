@@ -87,12 +87,8 @@ func (c certificates) flaws() (list []finding) {
 	}
 	if c.peers != nil {
 		list = append(list, reviewForPeers(c.peers.Certificates())...)
-	}
-	if c.clients != nil && c.peers != nil {
-		_, ofClients := c.clients.certificates()
-		if _, ofNodes := c.peers.Certificates(); len(certs.Without(ofNodes, ofClients)) < len(ofNodes) {
-			list = append(list, finding{slog.LevelWarn, "--peer-ca and --tls-client-ca share an authority, so each client's certificate is accepted as a node's, " +
-				"and can read and write all data: give the nodes an authority of their own"})
+		if err := c.peers.CheckRevoked(); err != nil {
+			list = append(list, finding{slog.LevelError, fmt.Sprintf("--peer-cert: %v in --peer-ca: get a new one", err)})
 		}
 	}
 	return list
@@ -126,12 +122,13 @@ func reviewForPeers(chain, authorities []*x509.Certificate) []finding {
 }
 
 // watch logs each new finding until ctx ends. It also takes up renewed files while no client
-// connects.
+// connects, and ends the connections of revoked clients.
 func (c certificates) watch(ctx context.Context, log *slog.Logger) {
 	var logged map[finding]time.Time
 	for {
 		if c.clients != nil {
 			c.clients.latest()
+			c.clients.closeRevoked()
 		}
 		now, current := time.Now(), map[finding]time.Time{}
 		for _, f := range c.review(now) {

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/internal/server/secrets"
 	"github.com/raftcask/raftcask/internal/sys/certs"
 )
 
@@ -26,10 +28,13 @@ type clientTLS struct {
 	files         ClientTLS
 	log           *slog.Logger
 	fingerprintOf func(paths ...string) certs.Fingerprint
+	nodes         *secrets.Keeper // must agree to changed authorities; nil before keepApart
 
 	current atomic.Pointer[loadedTLS]
 	reached atomic.Pointer[certificates] // has the hosts that clients are told; nil until they are known
 	unused  atomic.Pointer[string]       // why the changed files cannot be used, or nil
+
+	certified certifiedConns
 
 	mu      sync.Mutex    // guards the next two fields
 	reading chan struct{} // closed when the files have been read again; nil while nobody reads them
@@ -40,6 +45,7 @@ type clientTLS struct {
 type loadedTLS struct {
 	config             *tls.Config
 	chain, authorities []*x509.Certificate // those in config
+	revoked            certs.Revoked
 	fingerprint        certs.Fingerprint
 }
 
@@ -57,6 +63,19 @@ func (c ClientTLS) open(log *slog.Logger) (*clientTLS, error) {
 	return t, t.read()
 }
 
+// keepApart returns an error if the certificates of clients would pass as those of nodes. From now
+// on, a change of either side's files with that result is refused. No client may connect before.
+func (t *clientTLS) keepApart(nodes *secrets.Keeper) error {
+	if t == nil {
+		return nil
+	}
+	t.nodes = nodes
+	if err := nodes.ReserveForClients(t.current.Load().authorities); err != nil {
+		return fmt.Errorf("%w: %w", cluster.ErrConfig, err)
+	}
+	return nil
+}
+
 // config returns the configuration for listeners, nil without TLS. At each connection, it looks for
 // changed files, which takes far less time than the handshake. It calls pace before the costly
 // part, because all clients of a node that has died come at once.
@@ -64,9 +83,9 @@ func (t *clientTLS) config(pace func()) *tls.Config {
 	if t == nil {
 		return nil
 	}
-	return &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+	return &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		pace()
-		return t.latest(), nil
+		return t.refuseRevoked(t.latest(), hello.Conn), nil
 	}}
 }
 
@@ -140,8 +159,9 @@ func (t *clientTLS) read() error {
 	}
 	next := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}}
 	var authorities []*x509.Certificate
+	var revoked certs.Revoked
 	if t.files.CA != "" {
-		if authorities, err = certs.LoadAuthorities(t.files.CA, note); err != nil {
+		if authorities, revoked, err = certs.LoadTrust(t.files.CA, note); err != nil {
 			return fmt.Errorf("--tls-client-ca: %w", err)
 		}
 		if now := time.Now(); old.config != nil && certs.ValidityOfAny(old.authorities).Check(now) == nil {
@@ -151,6 +171,11 @@ func (t *clientTLS) read() error {
 		}
 		next.ClientAuth, next.ClientCAs = tls.RequireAndVerifyClientCert, certs.Pool(authorities)
 	}
+	if t.nodes != nil { // the last check, because it takes effect
+		if err := t.nodes.ReserveForClients(authorities); err != nil {
+			return err
+		}
+	}
 	for _, text := range unused { // only now: a wrong file is read again at each connection
 		t.log.Warn("a part of a certificate or key file is ignored", "detail", text)
 	}
@@ -158,7 +183,7 @@ func (t *clientTLS) read() error {
 		t.log.Info("reloaded the TLS files: new connections of clients use them")
 		t.warnOfAuthorities(old, certs.Chain(pair), authorities)
 	}
-	t.current.Store(&loadedTLS{next, certs.Chain(pair), authorities, fingerprint})
+	t.current.Store(&loadedTLS{next, certs.Chain(pair), authorities, revoked, fingerprint})
 	return nil
 }
 

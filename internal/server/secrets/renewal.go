@@ -4,12 +4,13 @@ package secrets
 // node takes each part of them only when that cuts no member off:
 //
 //	a new authority                      at once, unless it has signed for this node and was withdrawn
-//	a certificate of the same authority  at once
+//	a certificate of the same authority  at once, unless it is revoked
 //	a certificate of another authority   when all members accept it
 //	the end of an authority              when no member needs it any more
+//	a revocation list                    at once, because it is meant to cut a node off
 //
 // A node that has met no other one, or whose certificate has expired, has nothing to lose, and
-// takes the files as they are.
+// takes the files as they are. No node ever trusts an authority of its clients.
 
 import (
 	"context"
@@ -35,9 +36,22 @@ type Members struct {
 // UseMembers must be called before Watch. Without it, the node counts as alone.
 func (a *Keeper) UseMembers(m Members) { a.members = m }
 
+// ReserveForClients sets the authorities of this node's clients, unless those of the nodes include
+// one. The Keeper decides for both sides, because their files may change at the same time.
+func (a *Keeper) ReserveForClients(authorities []*x509.Certificate) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if err := certs.CheckApart(a.pki.Authorities, authorities); err != nil {
+		return err
+	}
+	a.clients = authorities
+	return nil
+}
+
 var (
 	errWithdrawn = errors.New("--peer-ca has an authority that was withdrawn: take it out, or restart the node to trust it again")
 	errRefused   = errors.New("--peer-cert waits until all members answer and accept it: put its authority into --peer-ca on all nodes, before any restart")
+	errRevoked   = errors.New("--peer-cert is revoked: get a new one, before any restart")
 	errNeeded    = errors.New("an authority that --peer-ca lacks now is trusted until all members answer and have certificates of another: " +
 		"give all nodes their new --peer-cert, before any restart")
 )
@@ -73,18 +87,29 @@ func (a *Keeper) renew(ctx context.Context) (changed bool, _ error) {
 		a.files = certs.Fingerprint{}
 	}
 	same := func(a, b []*x509.Certificate) bool { return slices.EqualFunc(a, b, (*x509.Certificate).Equal) }
-	if same(certs.Chain(next.Pair), certs.Chain(now.Pair)) && same(next.Authorities, now.Authorities) {
+	if same(certs.Chain(next.Pair), certs.Chain(now.Pair)) && same(next.Authorities, now.Authorities) && next.Revoked.Equal(now.Revoked) {
 		return false, left
+	}
+	if err := a.usePKI(next); err != nil {
+		a.files = certs.Fingerprint{} // the clients' file may change
+		return false, err
 	}
 	for _, text := range next.Unused {
 		a.log.Warn("a part of a certificate or key file is ignored", "detail", text)
 	}
+	return true, left
+}
+
+func (a *Keeper) usePKI(next certs.Loaded) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.pki = next; a.secrets == nil { // Open has not read the secret yet
-		return true, nil
+	if err := certs.CheckApart(next.Authorities, a.clients); err != nil {
+		return err
 	}
-	return true, errors.Join(left, a.credentials.UseLoaded(a.secrets, next))
+	if a.pki = next; a.secrets == nil { // Open has not read the secret yet
+		return nil
+	}
+	return a.credentials.UseLoaded(a.secrets, next)
 }
 
 // safePart returns the next state on the way from now to wanted, and why that is not wanted itself.
@@ -94,6 +119,9 @@ func (a *Keeper) safePart(ctx context.Context, now, wanted certs.Loaded, signer 
 	next.Authorities = certs.Without(wanted.Authorities, certs.Without(a.signers, now.Authorities))
 	if len(next.Authorities) < len(wanted.Authorities) {
 		left = errWithdrawn
+	}
+	if next.Revoked.Check(certs.Chain(next.Pair)) != nil {
+		next.Pair, left = now.Pair, errors.Join(left, errRevoked)
 	}
 	// Another certificate with the same key may have expired, or have another name.
 	ending := slices.DeleteFunc(slices.Clone(now.Authorities), func(c *x509.Certificate) bool { return slices.ContainsFunc(next.Authorities, c.Equal) })
@@ -115,6 +143,7 @@ func (a *Keeper) safePart(ctx context.Context, now, wanted certs.Loaded, signer 
 	}
 	if len(ending) > 0 && (needed || held) {
 		next.Authorities, left = append(next.Authorities, ending...), errors.Join(left, errNeeded)
+		next.Revoked = next.Revoked.With(now.Revoked, ending)
 	}
 	return next, left
 }

@@ -63,33 +63,37 @@ func loadPair(certPath, keyPath string, warn func(string)) (none tls.Certificate
 	return pair, err
 }
 
-// LoadAuthorities reads the certificates of one or more authorities.
-func LoadAuthorities(path string, warn func(string)) ([]*x509.Certificate, error) {
+// LoadTrust reads the certificates of one or more authorities, and their revocation lists.
+func LoadTrust(path string, warn func(string)) (authorities []*x509.Certificate, revoked Revoked, err error) {
 	file, err := readPEM(path)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	list, err := file.takeCertificates()
-	if err == nil {
-		file.warnOfRest(warn)
+	if authorities, err = file.takeCertificates(); err != nil {
+		return nil, nil, err
 	}
-	return list, err
+	if revoked, err = file.takeRevoked(authorities); err != nil {
+		return nil, nil, err
+	}
+	file.warnOfRest(warn)
+	return authorities, revoked, nil
 }
 
 // Loaded is a certificate with its key, and the authorities that its owner trusts.
 type Loaded struct {
 	Pair        tls.Certificate
 	Authorities []*x509.Certificate
+	Revoked     Revoked
 	Unused      []string // a sentence for each part of the files that has no effect
 }
 
-// Load is LoadPair and LoadAuthorities.
+// Load is LoadPair and LoadTrust.
 func Load(cert, key, authorities string) (l Loaded, err error) {
 	note := func(text string) { l.Unused = append(l.Unused, text) }
 	if l.Pair, err = LoadPair(cert, key, note); err != nil {
 		return l, err
 	}
-	l.Authorities, err = LoadAuthorities(authorities, note)
+	l.Authorities, l.Revoked, err = LoadTrust(authorities, note)
 	return l, err
 }
 
@@ -116,6 +120,22 @@ func Signer(chain, authorities []*x509.Certificate) *x509.Certificate {
 		return nil
 	}
 	return paths[0][len(paths[0])-1]
+}
+
+// CheckApart returns an error if the authorities of the nodes would accept the certificates of
+// clients. No user's permissions apply at the peer port.
+func CheckApart(ofNodes, ofClients []*x509.Certificate) error {
+	for _, c := range ofClients {
+		if Has(ofNodes, c) || slices.ContainsFunc(ofNodes, func(above *x509.Certificate) bool { return signedBy(c, above) }) {
+			return fmt.Errorf("--peer-ca trusts the authority %q of --tls-client-ca, so each client's certificate would pass as a node's: "+
+				"give the nodes an authority of their own, or drop --peer-cert, --peer-key and --peer-ca on all nodes", c.Subject)
+		}
+	}
+	return nil
+}
+
+func signedBy(c, authority *x509.Certificate) bool {
+	return slices.Equal(c.RawIssuer, authority.RawSubject) && authority.CheckSignature(c.SignatureAlgorithm, c.RawTBSCertificate, c.Signature) == nil
 }
 
 // ForServers reports whether clients would accept a certificate's extended key usage.
