@@ -27,10 +27,11 @@ type call struct {
 	// overdue says how often AttemptTimeout is doubled for this call.
 	overdue int
 
-	reads   bool // All requests are reads, so another node can answer them if this one hangs.
-	movable bool // Each request is a read or has a receipt, so the call can go on elsewhere.
-	renews  bool // The call is a renewal, which may be repeated.
-	waits   bool // The call is a blocking command, whose silence means nothing.
+	reads    bool // All requests are reads, so another node can answer them if this one hangs.
+	movable  bool // Each request is a read or has a receipt, so the call can go on elsewhere.
+	renews   bool // The call is a renewal, which may be repeated.
+	waits    bool // The call is a blocking command, whose silence means nothing.
+	confirms bool // The call confirms or renews jobs.
 
 	pops    bool      // The answers may have jobs.
 	began   time.Time // It is set only if the call pops.
@@ -301,6 +302,9 @@ func (c *conn) end(err error, unread bool) {
 	c.dead.Store(true)
 	c.over = err
 	idle := len(c.flying) == 0
+	if !unread && slices.ContainsFunc(c.flying, (*call).harmsIfLate) {
+		c.reset() // before a caller learns of the end, and sends its next write
+	}
 	because := c.node.because(err)
 	for _, call := range append(c.flying, c.queued...) {
 		if !call.left {
@@ -319,6 +323,28 @@ func (c *conn) end(err error, unread bool) {
 	c.mu.Unlock()
 	_ = c.net.Close() // err is the error that matters
 	c.node.core.nodes.ended(c, err, idle || unread)
+}
+
+// harmsIfLate reports whether the call could undo a newer write. A confirmation cannot, and its job
+// would come twice without it.
+func (call *call) harmsIfLate() bool { return !call.reads && !call.confirms }
+
+// reset closes the socket, and discards what the node has not received. After a plain close, the
+// kernel would go on sending, and deliver a command minutes later when a partition ends. reset does
+// nothing if the connection is not TCP.
+func (c *conn) reset() {
+	socket := c.net
+	for {
+		wrapper, wraps := socket.(interface{ NetConn() net.Conn })
+		if !wraps {
+			break
+		}
+		socket = wrapper.NetConn()
+	}
+	if tcp, ok := socket.(interface{ SetLinger(seconds int) error }); ok {
+		_ = tcp.SetLinger(0) // it fails only if the socket is closed
+		_ = socket.Close()   // not through TLS, whose last message may wait for room
+	}
 }
 
 // retire ends the connection when no answer is due any more.

@@ -143,6 +143,7 @@ func (o *operation) newCall(requests []request, outcomes []outcome, l limits) *c
 		movable:      execHasReceipt || !slices.ContainsFunc(requests, request.needsAnswer),
 		renews:       last.renewal != renewal.None,
 		waits:        last.waits,
+		confirms:     last.confirms,
 		pops:         o.pop != nil && !o.settling,
 		written:      o.written,
 		held:         o.held,

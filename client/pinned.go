@@ -121,9 +121,9 @@ func (c *Conn) Receive(ctx context.Context) (reply any, err error) {
 // the confirmation of a subscription or of its end.
 func (c *Conn) Pushed() bool { return c.pushed }
 
-// until runs a read or a write, and closes the connection if that fails or if ctx ends first.
+// until runs a read or a write, and aborts the connection if that fails or if ctx ends first.
 func (c *Conn) until(ctx context.Context, transfer func() error) error {
-	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
+	stop := context.AfterFunc(ctx, c.abort)
 	err := transfer()
 	inTime := stop()
 	switch {
@@ -135,9 +135,15 @@ func (c *Conn) until(ctx context.Context, transfer func() error) error {
 		err = fmt.Errorf("%w: %w", errHungUp, err)
 	}
 	if err != nil {
-		_ = c.Close() // err is the error that matters
+		c.abort()
 	}
 	return err
+}
+
+// abort closes the connection so that no command which was given up arrives later.
+func (c *Conn) abort() {
+	c.conn.reset()
+	_ = c.Close() // the caller has the error that matters
 }
 
 // Close closes the connection.

@@ -83,6 +83,7 @@ func (g *guard) check(ctx context.Context) {
 		strikes++
 		if strikes >= guardStrikes && p.anotherIsWell() {
 			g.closed.Store(true)
+			g.conn.reset()
 			_ = g.conn.net.Close() // Receive fails in any case
 			return
 		}

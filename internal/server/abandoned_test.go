@@ -2,7 +2,9 @@ package server
 
 import (
 	"bufio"
+	"context"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -13,6 +15,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	sdk "github.com/raftcask/raftcask/client"
 )
 
 func TestWriteThatTimedOutInAPartitionDoesNotUndoALaterOne(t *testing.T) {
@@ -45,6 +49,87 @@ func TestWriteThatTimedOutInAPartitionDoesNotUndoALaterOne(t *testing.T) {
 		r.mustHave("patient", "served")
 		r.mustHave("status", "finished")
 	})
+}
+
+// layered is a connection above another one, as TLS is.
+type layered struct{ net.Conn }
+
+func (c layered) NetConn() net.Conn { return c.Conn }
+
+func TestCommandThatTheSDKHasGivenUpInAPartitionDoesNotUndoALaterOne(t *testing.T) {
+	t.Parallel()
+	const library = "#!lua name=l\nredis.register_function('version', function() return %d end)"
+	type change struct{ old, newer, read []any }
+	for name, c := range map[string]change{
+		"FUNCTION": {
+			[]any{"FUNCTION", "LOAD", "REPLACE", fmt.Sprintf(library, 1)},
+			[]any{"FUNCTION", "LOAD", "REPLACE", fmt.Sprintf(library, 2)}, []any{"FCALL", "version", 0},
+		},
+		"ACL": {[]any{"ACL", "SETUSER", "app", "on"}, []any{"ACL", "SETUSER", "app", "off"}, []any{"ACL", "LIST"}},
+		"CONFIG": {
+			[]any{"CONFIG", "SET", "notify-keyspace-events", "KA"},
+			[]any{"CONFIG", "SET", "notify-keyspace-events", "Eg"}, []any{"CONFIG", "GET", "notify-keyspace-events"},
+		},
+	} {
+		for _, kind := range []string{"Client", "Conn"} {
+			t.Run(name+" by a "+kind, func(t *testing.T) {
+				withHolding(t, func(h *holding) {
+					far := h.net.Start(netip.MustParseAddr("10.0.1.2"))
+					defer far.Kill()
+					do := h.doFrom(kind, func(ctx context.Context, network, addr string) (net.Conn, error) {
+						conn, err := far.DialContext(ctx, network, addr)
+						return layered{conn}, err
+					})
+					h.must(do(h.ctx, c.old)) // opens the connection
+					heal := h.net.Cut(netip.MustParseAddr("10.0.1.2"), h.leader().ip)
+					ctx, cancel := context.WithTimeout(h.ctx, time.Second)
+					defer cancel()
+					if err := do(ctx, c.old); !errors.Is(err, context.DeadlineExceeded) {
+						h.t.Fatalf("in the partition: %v", err)
+					}
+
+					db := h.sdk()
+					read := func() string {
+						reply, err := db.Do(h.ctx, c.read...)
+						h.must(err)
+						return fmt.Sprintf("%s", reply)
+					}
+					_, err := db.Do(h.ctx, c.newer...)
+					h.must(err)
+					want := read()
+					heal()
+					time.Sleep(5 * time.Second)
+					if got := read(); got != want {
+						h.t.Errorf("%s has become %s", want, got)
+					}
+				})
+			})
+		}
+	}
+}
+
+// doFrom returns a function that sends a command to the leader, by the SDK's Client or Conn.
+func (h *holding) doFrom(kind string, dial func(context.Context, string, string) (net.Conn, error)) func(context.Context, []any) error {
+	opts := sdk.Options{Addrs: []string{h.leader().ip.String()}, Dialer: dial}
+	if kind == "Client" {
+		db, err := sdk.New(opts)
+		h.must(err)
+		h.stops = append(h.stops, func() { _ = db.Close() })
+		return func(ctx context.Context, args []any) error {
+			_, err := db.Do(ctx, args...)
+			return err
+		}
+	}
+	conn, err := sdk.Dial(h.ctx, opts)
+	h.must(err)
+	return func(ctx context.Context, args []any) error {
+		var words []string
+		for _, arg := range args {
+			words = append(words, fmt.Sprint(arg))
+		}
+		_, err := conn.Do(ctx, words[0], words[1:]...)
+		return err
+	}
 }
 
 // sendHTTP sends a request on a new connection.

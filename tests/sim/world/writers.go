@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -14,7 +13,6 @@ import (
 	"github.com/redis/go-redis/v9"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
@@ -153,22 +151,17 @@ func trackUnknownWrites(p *program) {
 }
 
 // callFunction counts with a function, and replaces its library now and then. Each call must run
-// once, in the last version that was loaded. A load has no receipt, so one whose outcome is unknown
-// may take effect later, once.
+// once, in the last version that was loaded.
 func callFunction(p *program) {
 	const library = "#!lua name=counting\nredis.register_function('count', function(keys) return {%d, redis.call('INCR', keys[1])} end)"
 	db := p.newSDK()
 	var loaded, sent, count, unknown int64
-	var mayComeLate []int64
 	p.repeat(500*time.Millisecond, func() {
 		ctx := context.Background()
 		if loaded == 0 || rand.IntN(20) == 0 {
 			sent++
-			_, err := db.Do(ctx, "FUNCTION", "LOAD", "REPLACE", fmt.Sprintf(library, sent))
-			if err == nil {
+			if _, err := db.Do(ctx, "FUNCTION", "LOAD", "REPLACE", fmt.Sprintf(library, sent)); err == nil {
 				loaded = sent
-			} else if errors.Is(err, client.ErrOutcomeUnknown) {
-				mayComeLate = append(mayComeLate, sent)
 			}
 			return
 		}
@@ -183,9 +176,6 @@ func callFunction(p *program) {
 		}
 		version, _ := pair[0].(int64) // anything else is 0, which is wrong
 		n, _ := pair[1].(int64)
-		if i := slices.Index(mayComeLate, version); i >= 0 {
-			loaded, mayComeLate = version, slices.Delete(mayComeLate, i, i+1)
-		}
 		if p.checked(rightAnswers); version < loaded || n <= count || n > count+1+unknown {
 			p.object(rightAnswers, "version %d has counted to %d, after version %d was loaded and the count was %d", version, n, loaded, count)
 		}

@@ -262,3 +262,31 @@ func TestShapedLinkLetsABurstPassWhenItIsIdle(t *testing.T) {
 		}
 	})
 }
+
+func TestCloseWithoutLingerDiscardsWhatACutHoldsUp(t *testing.T) {
+	for name, c := range map[string]struct {
+		linger int
+		cut    bool
+		want   string
+		end    error
+	}{
+		"close in a cut": {linger: -1, cut: true, want: "data"},
+		"reset in a cut": {cut: true, end: native.ErrReset},
+		"reset":          {want: "data", end: native.ErrReset},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withPair(t, func(t *testing.T, p *pair) {
+				if c.cut {
+					time.AfterFunc(time.Second, p.Cut(here, there))
+				}
+				_, err := io.WriteString(p.near, "data")
+				if err := errors.Join(err, p.near.(*conn).SetLinger(c.linger), p.near.Close()); err != nil {
+					t.Fatal(err)
+				}
+				if got, err := io.ReadAll(p.far); string(got) != c.want || !errors.Is(err, c.end) {
+					t.Errorf("got %q and %v, want %q and %v", got, err, c.want, c.end)
+				}
+			})
+		})
+	}
+}
