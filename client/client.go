@@ -157,7 +157,8 @@ type Options struct {
 	// connection for itself. Further ones wait. A call that waits for an element or an entry has a
 	// connection too, but does not count. Default 32.
 	PoolSize int
-	// Dialer replaces net.Dialer, for tunnels and tests.
+	// Dialer replaces net.Dialer, for tunnels and tests. A wrapper of a TCP connection should return
+	// that connection from a method NetConn, so that the client can reset it when it gives up a write.
 	Dialer func(ctx context.Context, network, addr string) (net.Conn, error)
 	// Observe is a hook for traces, metrics and logs. It runs when a call begins. If it returns a
 	// function, that function runs when the call has ended. Both run in the goroutine of the

@@ -106,16 +106,12 @@ func (c *claim) attempt(ctx context.Context, m manner) (answer, error) {
 }
 
 func (c *claim) send(ctx context.Context, m manner) (answer, error) {
-	fate := "keep"
-	if c.LeaveNoKeys {
-		fate = "drop"
-	}
 	if c.ticket > 0 {
 		ctx = handover.Await(ctx)
 	}
 	c.attempts++
 	c.sent = time.Now()
-	reply, err := c.eval(ctx, "attempt", string(m), c.attempts, fate, c.ticket)
+	reply, err := c.eval(ctx, "attempt", string(m), c.attempts, c.ticket)
 	if err != nil {
 		c.inDoubt = c.inDoubt || errors.Is(err, client.ErrOutcomeUnknown)
 		return answer{}, err

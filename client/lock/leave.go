@@ -103,20 +103,10 @@ func (c *claim) leaveByDeleting(ctx context.Context) (released bool, err error) 
 	if errors.Is(err, client.ErrConditionFailed) {
 		return false, nil
 	}
-	if err == nil && c.LeaveNoKeys {
+	if err == nil {
 		c.dropCounter(ctx)
 	}
 	return err == nil, err
-}
-
-// dropCounter deletes the key with the last token if that token is the claim's, and if the key would
-// expire anyway. Whoever changes the expiry also changes the token, so the two requests may be apart.
-func (c *claim) dropCounter(ctx context.Context) {
-	counter := c.name + tokenSuffix
-	ttl, err := c.client.TTL(ctx, counter)
-	if err == nil && ttl != client.NoTTL {
-		_ = c.client.DeleteIfEquals(ctx, counter, strconv.AppendInt(nil, c.token, 10)) // otherwise it expires
-	}
 }
 
 func await(result <-chan departure, timeout time.Duration) (d departure, ended bool) {

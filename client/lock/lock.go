@@ -13,11 +13,12 @@
 // token with each write to the system that the lock protects. That system must refuse a token that
 // is lower than the highest one it has seen. Each holder has a higher token than all earlier ones.
 //
-// Waiters get the lock in the order of their arrival. A lock's keys all begin with its name. Only
-// the name followed by ":token" stays when the lock is free, unless Options.LeaveNoKeys is set.
+// Waiters get the lock in the order of their arrival. A lock's keys all begin with its name, and a
+// free lock leaves none behind. So each order or user can have a lock of its own.
 //
 // script.go has the keys and the rules, and reply.go what the script answers. claim.go takes a
-// lock, wait.go watches for its handover, and leave.go gives it up.
+// lock, wait.go watches for its handover, and leave.go gives it up. counter.go looks after the key
+// with the token.
 package lock
 
 import (
@@ -55,10 +56,6 @@ type Lock struct {
 
 // Options change how a lock is kept. The functions of this package use the zero value.
 type Options struct {
-	// LeaveNoKeys makes a free lock leave no key behind, which suits a lock for each order or user.
-	// Tokens still rise. Programs of release 0.10 or older must not use the same lock, because
-	// their tokens would begin at 1 again. A key that a holder without this option has left stays.
-	LeaveNoKeys bool
 	// StopTime is how long before Lock.Deadline the work must begin to stop. Renewals begin that
 	// much earlier, by at most a sixth of the time to live, so the work outlasts the same
 	// failovers.
@@ -127,6 +124,9 @@ const briefHold = 100 * time.Millisecond
 func (l *Lock) renew() {
 	defer close(l.renewed)
 	c := l.claim
+	var counter sync.WaitGroup
+	defer counter.Wait()
+	counter.Go(func() { c.keepCounter(l.ctx) })
 	holder := []byte(c.id)
 	set := func(ctx context.Context) error {
 		sent := time.Now()

@@ -296,17 +296,17 @@ func TestReleasedLockStaysFree(t *testing.T) {
 }
 
 func TestSlowReleaseLeavesNoKey(t *testing.T) {
-	for name, left := range map[string]int64{"new name": 0, "counter of release 0.10": 1} {
+	for name, left := range map[string]int64{"new name": 0, "counter above the revision": 1} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			// The script of the release never runs, so the deletions alone free the lock.
 			c := openVia(t, func(conn net.Conn) net.Conn { return withoutRelease{conn} })
 			if left > 0 {
-				if _, err := c.Do(t.Context(), "INCR", "k:token"); err != nil {
+				if _, err := c.Do(t.Context(), "SET", "k:token", 1_000_000); err != nil {
 					t.Fatal(err)
 				}
 			}
-			l, err := lock.Options{LeaveNoKeys: true}.Acquire(t.Context(), c, "k", time.Hour)
+			l, err := lock.Acquire(t.Context(), c, "k", time.Hour)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -379,6 +379,8 @@ func serveFake(conn net.Conn, write func() string) {
 			reply = write()
 		case "PING":
 			reply = "+PONG"
+		case "PEXPIRE":
+			reply = ":1"
 		case "HELLO", "ROLE", "INFO", "CLIENT":
 			reply = "+OK"
 		default:

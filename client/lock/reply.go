@@ -55,9 +55,9 @@ const placeLeft = "left"
 // notification is the value of a place once the script's function notify has written it. A place
 // has one of these values:
 //
-//	ATTEMPT FATE         the claim waits. ATTEMPT is the number of its attempt that wrote the
-//	                     place. FATE is "keep" or "drop", for Options.LeaveNoKeys
-//	ATTEMPT FATE TOKEN   the claim is notified. It holds the lock with this token, or must make
+//	ATTEMPT drop         the claim waits. ATTEMPT is the number of its attempt that wrote the
+//	                     place. Holders of 0.12 and 0.11 need the word, and let the counter expire
+//	ATTEMPT drop TOKEN   the claim is notified. It holds the lock with this token, or must make
 //	                     another attempt if TOKEN is 0
 //	left                 see placeLeft
 type notification struct {

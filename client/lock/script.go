@@ -1,9 +1,9 @@
 package lock
 
-// This file has the part of a lock that runs on the leader. It uses only commands of release 0.10.
+// This file has the part of a lock that runs on the leader.
 //
 //	NAME               the holder's id; it expires
-//	NAME:token         the last token; with LeaveNoKeys it expires, and a release deletes it
+//	NAME:token         the counter, which has the last token; it expires, and a release deletes it
 //	NAME:lock-line     a sorted set of the waiters' ids, by their tickets
 //	NAME:lock-line:ID  a waiter's place; it expires unless the waiter repeats its attempt
 //	NAME:lock-state    a hash with the times of the gaps, and the shortest life of a place
@@ -33,7 +33,7 @@ const (
 const commonLua = `
 local call, may = redis.call, redis.acl_check_cmd
 local name, counter, me, ttl = KEYS[1], KEYS[2], ARGV[2], tonumber(ARGV[3])
-local placeLife = math.min(ttl, 14000)
+local placeLife, counterLife = math.min(ttl, 14000), math.max(ttl, 60000)
 local line, state = name .. ':lock-line', name .. ':lock-state'
 local function place(id) return name .. '` + placeInfix + `' .. id end
 `
@@ -45,35 +45,33 @@ local function place(id) return name .. '` + placeInfix + `' .. id end
 // too, while its holder has not changed. A revision is -1 until its write has an index in the log.
 // Without a floor, the holder gets the token 0, and makes another attempt for a real one.
 //
-// Programs of 0.10 add 1 to the counter, which keeps the rule. A counter without an expiry may be
-// theirs, so it never gets one.
+// So the counter may expire, even if an earlier release has stored it for ever. Only a counter above
+// the floor keeps its life: it was set by hand or imported, and nothing else knows the last token.
 const tokensLua = `
 local function clusterRevision(prefix)
   if not may('RANGE', prefix) then return -1 end
   return call('RANGE', prefix, 'COUNT', '1', 'NOVALUES')[1]
 end
 
-local function issue(floor, fate)
+local function issue(floor)
   if floor < 0 then return 0 end
   local last = tonumber(call('GET', counter) or 0)
   if not last or last % 1 ~= 0 or last >= 2^53 - 1 then
     error('the key with the last token must hold a whole number below 2^53 - 1')
   end
   local token = math.max(last, floor) + 1
-  if fate == 'drop' and call('PTTL', counter) ~= -1 then
-    call('SET', counter, token, 'PX', ttl)
+  if last > floor then
+    call('SET', counter, token, 'KEEPTTL')
   else
-    call('SET', counter, token)
+    call('SET', counter, token, 'PX', counterLife)
   end
   return token
 end
 
-local function ownToken(held, plain, fate)
+local function ownToken(held, plain)
   local floor = plain and -1 or clusterRevision(counter)
-  if floor >= 0 then return issue(floor, fate) end
-  if fate == 'keep' and not may('GETREV', name) then return issue(0, fate) end
-  if not held then return 0 end
-  return issue(call('GETREV', name)[2], fate)
+  if floor < 0 and held then floor = call('GETREV', name)[2] end
+  return issue(floor)
 end
 `
 
@@ -120,9 +118,8 @@ local function newTicket(revision)
 end
 
 local function notify(id, floor)
-  local attempt, fate = string.match(call('GET', place(id)), '^(%d+) (%a+)')
-  local token = issue(floor, fate)
-  call('SET', place(id), string.format('%s %s %.0f', attempt, fate, token), 'KEEPTTL')
+  local attempt = string.match(call('GET', place(id)), '^%d+')
+  call('SET', place(id), string.format('%s drop %.0f', attempt, issue(floor)), 'KEEPTTL')
 end
 
 local function handedFloor(id)
@@ -142,13 +139,14 @@ local function outlastMe(key)
 end
 `
 
-// gapsLua lets programs outside the line have the lock: those of 0.10, and users without the rights
-// for the line. They leave no trace while they wait, and can take only a free lock.
+// gapsLua lets users without the rights for the line have the lock. These outsiders leave no trace
+// while they wait, and can take only a free lock.
 //
 // So now and then a release leaves a gap, in which the line does not take the lock. An outsider
 // needs about three round trips. The first attempt in the gap shows how long one takes, and sets
 // the gap's end. Unused gaps take a fiftieth of the time, unless round trips exceed 50 ms. If the
 // counter shows that a gap was used, the next one comes when the present waiters have had the lock.
+// For that reason an outsider's release leaves the counter to expire.
 //
 // The function now does without TIME, which an ACL of @read and @write lacks.
 const gapsLua = `
@@ -199,11 +197,11 @@ end
 // leave gives up the lock and the place. If an attempt may still be on its way, the place says
 // "left" for one time to live, which makes the attempt void.
 const operationsLua = `
-local function join(number, fate, ticket, pause)
+local function join(number, ticket, pause)
   local revision = clusterRevision(place(me))
   if ticket == 0 then ticket = tonumber(call('ZSCORE', line, me) or newTicket(revision)) end
   call('ZADD', line, ticket, me)
-  call('SET', place(me), number .. ' ' .. fate, 'PX', placeLife)
+  call('SET', place(me), number .. ' drop', 'PX', placeLife)
   outlastMe(line)
   local shortest = tonumber(call('HGET', state, 'ttl') or placeLife + 1)
   if placeLife < shortest then
@@ -230,7 +228,10 @@ local function leaveLine(inDoubt)
   return wasFirst
 end
 
-local function attempt(manner, number, fate, ticket)
+local function attempt(manner, number, ticket)
+  if not may('GETREV', name) then
+    return redis.error_reply('NOPERM a lock needs the command GETREV for its fencing token: allow it with ACL SETUSER USER +getrev')
+  end
   local lined = manner ~= 'plain' and mayUseLine()
   if lined and call('GET', place(me)) == 'left' then return {-1, ttl, 0, 0, 0} end
   if manner == 'poll' then
@@ -243,7 +244,7 @@ local function attempt(manner, number, fate, ticket)
   local free = not holder and gapLeft == 0
   local myTurn = free and (not first or first == me)
   if holder == me or myTurn then
-    local token = ownToken(holder == me, manner == 'plain', fate)
+    local token = ownToken(holder == me, manner == 'plain')
     call('SET', name, me, 'PX', ttl)
     if first then
       call('ZREM', line, me)
@@ -253,7 +254,7 @@ local function attempt(manner, number, fate, ticket)
   end
   if free then handOver(first, -1) end
   local pause = gapLeft > 0 and gapLeft or untilExpiry()
-  if lined and manner == 'wait' then return join(number, fate, tonumber(ticket), pause) end
+  if lined and manner == 'wait' then return join(number, tonumber(ticket), pause) end
   return {-1, pause, 0, 0, 0}
 end
 
@@ -271,7 +272,7 @@ local function leave(inDoubt)
     return 1
   end
   call('DELEX', name)
-  if may('PTTL', counter) and call('PTTL', counter) >= 0 then call('DELEX', counter) end
+  if lined and may('PTTL', counter) and call('PTTL', counter) >= 0 then call('DELEX', counter) end
   if first then
     openGap()
     notify(first, -1)

@@ -88,7 +88,7 @@ var costRows = []costRow{
 	{name: "script that pops an id and reads its job", queue: "DEL active;<*|HSET job:10@ data {300};_;>LPUSH wait <*|10@ >", steps: steps(takeJobScript)},
 
 	{name: "lock and unlock", steps: steps("SET lock:# me NX PX 30000", unlockScript)},
-	{name: "client/lock: a free lock", data: steps("SET lock:#:token 1"), steps: steps("lock lock:#"), sdk: true},
+	{name: "client/lock: a free lock", steps: steps("lock lock:#"), sdk: true},
 	{name: "client/lock: one lock for all", steps: steps("lock shared"), sdk: true},
 	{name: "renew a lock", data: steps("SET lock:# me"), steps: steps("SET lock:# me IFEQ me PX 900000")},
 	{name: "session: SET and EXPIRE", data: oneString, steps: steps("SET k:# {200};EXPIRE k:# 9999")},

@@ -199,7 +199,7 @@ func TestLockGoesToItsWaitersInOrderAndWakesNoOther(t *testing.T) {
 		if n := waiters[7].scripts.Load(); n != 2 {
 			t.Errorf("the last waiter has sent %d scripts, want one to join and one to release", n)
 		}
-		l.wantKeys("[k:token]")
+		l.wantKeys("[]")
 	})
 }
 
@@ -447,13 +447,13 @@ func TestLockIsReleasedAndAwaitedAtFullMemory(t *testing.T) {
 	})
 }
 
-// oldRules are ACLs that were written for a lock with two keys.
+// oldRules are ACLs that were written for a lock with two keys, and allow GETREV.
 var oldRules = map[string]string{
 	"two keys":       "~k ~k:token +@all",
 	"no sorted sets": "~k* +@all -@sortedset",
 	"no hashes":      "~k* +@all -@hash",
 	"categories":     "~k* +@read +@write +@scripting +@connection",
-	"few commands":   "~k ~k:token +changes +get +set +incr +delex +eval +evalsha +@connection",
+	"few commands":   "~k ~k:token +changes +get +getrev +set +incr +delex +eval +evalsha +@connection",
 }
 
 func TestLockTokensRiseHoweverTheKeysAreLost(t *testing.T) {
@@ -489,9 +489,8 @@ func TestLockTokensAreExactUpToTheirLimit(t *testing.T) {
 	})
 }
 
-func TestLockCanLeaveNoKeys(t *testing.T) {
+func TestLockLeavesNoKeys(t *testing.T) {
 	withLocking(t, func(l *locking) {
-		l.options.LeaveNoKeys = true
 		for waiting := range 3 {
 			held := l.take()
 			waiters := l.lineUp(waiting, lockTTL)
@@ -503,11 +502,61 @@ func TestLockCanLeaveNoKeys(t *testing.T) {
 			c.die()
 		}
 		time.Sleep(lockTTL)
+		l.wantKeys("[k:token]")
+		time.Sleep(time.Minute - lockTTL)
 		l.wantKeys("[]")
 
-		l.set("k:token", "1000000") // another program counts on from it
+		for _, rules := range oldRules {
+			l.must(l.acquire(l.ctx, l.contender("reset on nopass "+rules), lockTTL).Release())
+		}
+		time.Sleep(time.Minute)
+		l.wantKeys("[]")
+	})
+}
+
+func TestLockRemovesTheCounterOfAnEarlierRelease(t *testing.T) {
+	withLocking(t, func(l *locking) {
+		first := l.take()
+		l.must(first.Release())
+		l.set("k:token", fmt.Sprint(first.Token()))
 		l.must(l.take().Release())
-		l.mustHave("k:token", "1000001")
+		l.wantKeys("[]")
+		l.must(l.take().Release())
+	})
+}
+
+func TestLockKeepsACounterThatIsAboveTheRevision(t *testing.T) {
+	withLocking(t, func(l *locking) {
+		l.set("k:token", "1000000") // as after an import from another cluster
+		held := l.take()
+		time.Sleep(30 * time.Second)
+		l.must(held.Release())
+		if ttl := l.leader().do("TTL k:token"); ttl != ":-1" {
+			t.Errorf("the counter has the TTL %s", ttl)
+		}
+		l.must(l.take().Release())
+		l.mustHave("k:token", "1000002")
+	})
+}
+
+// The console finds locks by that key.
+func TestLockThatIsHeldForLongKeepsTheKeyWithItsToken(t *testing.T) {
+	withLocking(t, func(l *locking) {
+		held := l.take()
+		time.Sleep(90 * time.Second)
+		l.mustHave("k:token", fmt.Sprint(held.Token()))
+		l.must(held.Release())
+		l.wantKeys("[]")
+	})
+}
+
+func TestLockNamesTheCommandThatItsUserLacks(t *testing.T) {
+	withLocking(t, func(l *locking) {
+		_, err := lock.Acquire(l.ctx, l.contender("~k* +@all -getrev").db, "k", lockTTL)
+		if text := fmt.Sprint(err); !strings.Contains(text, "NOPERM") || !strings.Contains(text, "+getrev") {
+			t.Errorf("Acquire: %v", err)
+		}
+		l.wantKeys("[]")
 	})
 }
 

@@ -21,9 +21,9 @@ import (
 // noteTokenTwice is the work of a holder. Two holders at a time would mix their lines.
 const noteTokenTwice = `echo $LOCK_TOKEN >> "$0"; sleep 0.01; echo $LOCK_TOKEN >> "$0"`
 
-func TestLockIsSharedWithRelease010(t *testing.T) {
+func TestLockIsSharedWithRelease012(t *testing.T) {
 	t.Parallel()
-	old := harness.Release(t, "0.10")
+	old := harness.Release(t, "0.12")
 	for name, program := range map[string]string{"old cluster": old, "new cluster": ""} {
 		t.Run(name, func(t *testing.T) {
 			c := harness.NewCluster(t, 3)
@@ -72,7 +72,7 @@ func TestLocksFor100000NamesLeaveNoKey(t *testing.T) {
 			}
 			for i := range 1001 { // the first name comes again
 				name := fmt.Sprintf("order:%d:%d", worker, i%1000)
-				err := lock.Options{LeaveNoKeys: true}.Lead(t.Context(), db, name, time.Minute, rises)
+				err := lock.Lead(t.Context(), db, name, time.Minute, rises)
 				if err != nil {
 					t.Error(err)
 					return

@@ -275,11 +275,11 @@ func TestLockedScriptReadsTheTerminalAfterCtrlZAndFg(t *testing.T) {
 	}
 }
 
-func TestLockedCommandKeepsItsSurroundingsAndCanLeaveNoKeys(t *testing.T) {
+func TestLockedCommandKeepsItsSurroundingsAndLeavesNoKeys(t *testing.T) {
 	t.Parallel()
 	n := harness.StartCluster(t, 1).Nodes[0]
 	o := harness.RunShell(t, harness.TempDir(t),
-		"nohup raftcask lock job --leave-no-keys --addr "+n.Resp+" -- sh -c 'kill -HUP $$; cat <&3' 3<<< inherited")
+		"nohup raftcask lock job --addr "+n.Resp+" -- sh -c 'kill -HUP $$; cat <&3' 3<<< inherited")
 	if o.Code != 0 || o.Stdout != "inherited\n" {
 		t.Error(o)
 	}

@@ -29,7 +29,6 @@ const (
 // lockLine is the program.
 type lockLine struct {
 	*program
-	options   lock.Options
 	computers []*program
 	finished  atomic.Bool
 
@@ -55,8 +54,7 @@ func contendInLine(p *program) {
 	if !goruntime.Exact() {
 		return
 	}
-	l := &lockLine{program: p, options: lock.Options{LeaveNoKeys: oneIn(2)}, freeAt: time.Now()}
-	p.say("has the options %+v", l.options)
+	l := &lockLine{program: p, freeAt: time.Now()}
 	var running sync.WaitGroup
 	for range pick(2, 4, 6) {
 		computer := p.onNewComputer()
@@ -114,9 +112,9 @@ func (l *lockLine) contend(computer *program) {
 func (l *lockLine) claim(process *instance, c *lockClaim) {
 	ctx, cancel := context.WithTimeout(context.Background(), pick(time.Minute, time.Minute, upTo(2*time.Second), upTo(tickTime)))
 	defer cancel()
-	acquire := l.options.TryAcquire
+	acquire := lock.TryAcquire
 	if !oneIn(8) {
-		acquire = l.options.Acquire
+		acquire = lock.Acquire
 		l.locked(func() { l.waiting = append(l.waiting, c) })
 		context.AfterFunc(ctx, func() { l.locked(func() { l.withdrawLocked(c) }) })
 	}
@@ -267,9 +265,6 @@ func (l *lockLine) troubleSince(t time.Time) (disturbed, unserved bool) {
 func (l *lockLine) hasNoKeys() error {
 	reply, _ := l.net.asOperator().ask(l.anyMachine(), l.stepTime(), "KEYS", linedLock+"*")
 	keys, answered := reply.([]any)
-	if !l.options.LeaveNoKeys {
-		keys = slices.DeleteFunc(slices.Clone(keys), func(key any) bool { return key == linedLockToken })
-	}
 	if !answered || len(keys) > 0 {
 		return fmt.Errorf("KEYS says %v", reply)
 	}

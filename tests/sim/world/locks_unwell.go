@@ -63,7 +63,7 @@ func (t *trial) takeTurns(noteTurn func() time.Duration) {
 	db := t.newSDK()
 	defer func() { _ = db.Close() }() // never fails
 	for t.over.Err() == nil {
-		held, err := lock.Options{LeaveNoKeys: true}.Acquire(t.over, db, t.name+"/lock", t.ttl)
+		held, err := lock.Acquire(t.over, db, t.name+"/lock", t.ttl)
 		if err != nil {
 			t.say("gives up: %v", err)
 			return
