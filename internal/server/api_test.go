@@ -187,7 +187,7 @@ func keysAreThoseOfTheRedisPort(a *api) {
 	a.want("PUT /v1/kv/app/a?cas="+revision+"&flags=18446744073709551615", "", "200 true")
 	a.want("PUT /v1/kv/app/a?cas="+revision, "no", "200 false")
 	a.want("DELETE /v1/kv/app/a?cas="+revision, "", "200 false")
-	a.want("PUT /v1/kv/app//../b%3F?cas=0", "\x00\xff", "200 true")
+	a.want("PUT /v1/kv/app/%2F%2E%2E/b%3F?cas=0", "\x00\xff", "200 true")
 	a.want("PUT /v1/kv/app/%FF", "v", "200 true")
 	if value := a.redis("GET", "app//../b?").Bytes(); string(value) != "\x00\xff" {
 		a.t.Errorf("GET: %q", value)

@@ -79,6 +79,7 @@ func (s *Server) listenEtcd(ctx context.Context, write func(context.Context, []c
 func (s *Server) serveEtcd(ctx context.Context) {
 	s.registry.MustRegister(s.etcd.history.Metrics()...)
 	s.serving.Go(func() { s.etcd.history.Run(ctx) })
+	s.serving.Go(func() { s.watchSessions(ctx) })
 	if port := s.etcd.port; port != nil {
 		s.registry.MustRegister(port.Metrics()...)
 		s.serve("etcd", port.Serve)

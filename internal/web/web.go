@@ -96,7 +96,7 @@ func New(cfg Config) *Router {
 
 // Handle adds a route that needs a login. A prefix that ends in a slash matches all paths that
 // begin with it, and any other prefix matches only itself. The longest prefix wins. Paths are not
-// cleaned, because "a//b" and "a/../b" are valid keys.
+// cleaned: that is left to the handler, which knows what a key may contain.
 func (rt *Router) Handle(prefix string, handler func(*Request)) {
 	rt.routes = append(rt.routes, route{prefix: prefix, handle: handler})
 }

@@ -18,7 +18,9 @@
 //     prefix or a missing key comes from the log (index.go). Tombstones would make it exact in all
 //     cases, but every DEL on the Redis port would pay for them.
 //   - A session lasts twice its TTL, as in Consul. Patroni halves its TTL for that reason, and
-//     could have two primaries otherwise.
+//     could have two primaries otherwise. A session without a TTL ends with its node (failed.go).
+//   - Consul redirects a path such as a//b to the cleaned one. We answer for the cleaned path at
+//     once, because clients drop the method or the body at a redirect, or do not follow it.
 package consul
 
 import (
@@ -28,6 +30,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -140,7 +143,7 @@ type request struct {
 
 // route finds the route of the request. If there is none, it sends the answer.
 func (r *request) route() *route {
-	method, path := r.R.Method, r.R.URL.Path
+	method, path := r.R.Method, cleanPath(r.R.URL)
 	if method == http.MethodHead {
 		method = http.MethodGet
 	}
@@ -168,6 +171,18 @@ func (r *request) route() *route {
 	r.fail(http.StatusNotImplemented, "raftcask does not have %.100q. Of Consul's API it has /v1/kv, /v1/txn, /v1/session, /v1/status "+
 		"and /v1/agent/self, and no catalog, services, health checks, events or ACL tokens", path)
 	return nil
+}
+
+// cleanPath returns the path without doubled slashes and the segments "." and "..". A slash at its
+// end stays. So do escaped slashes and dots, by which a client can name any key.
+func cleanPath(u *url.URL) string {
+	escaped := u.EscapedPath()
+	cleaned := path.Clean(escaped)
+	if strings.HasSuffix(escaped, "/") && cleaned != "/" {
+		cleaned += "/"
+	}
+	unescaped, _ := url.PathUnescape(cleaned) // EscapedPath has only valid escapes
+	return unescaped
 }
 
 const (

@@ -20,12 +20,22 @@ type session struct {
 	description
 	LockDelay                 time.Duration
 	Behavior                  string
-	NodeChecks, ServiceChecks []string // there are none
+	NodeChecks, ServiceChecks []string
 	CreateIndex, ModifyIndex  uint64
 }
 
-// description is what a lease keeps for this package, as JSON.
+// description is what a client has said about its session.
 type description struct{ Name, Node, TTL string }
+
+// record is what a lease keeps for this package, as JSON.
+type record struct {
+	description
+	// EndsWith names the node whose failure ends the session, if there is one.
+	EndsWith string `json:",omitempty"`
+}
+
+// nodeCheck is Consul's check that a node is alive.
+const nodeCheck = "serfHealth"
 
 const (
 	// graceFactor is how many times its TTL a session lasts; see the package comment.
@@ -49,6 +59,7 @@ func (r *request) createSession() {
 		ID                       string
 		CreateIndex, ModifyIndex uint64
 	}
+	s.Checks, s.NodeChecks = []string{nodeCheck}, []string{nodeCheck}
 	body, ok := r.Body(maxSessionBytes)
 	if !ok {
 		return
@@ -75,11 +86,16 @@ func (r *request) createSession() {
 		r.fail(http.StatusBadRequest, "Invalid LockDelay: give a time that is not negative, such as \"15s\"")
 	case behavior != "release" && behavior != "delete":
 		r.fail(http.StatusBadRequest, "Invalid Behavior setting %.40q: give release or delete", behavior)
-	case len(s.ServiceChecks) > 0 || slices.ContainsFunc(slices.Concat(s.Checks, s.NodeChecks), func(c string) bool { return c != "serfHealth" }):
-		r.fail(http.StatusNotImplemented, "raftcask has no health checks, so none can end a session: give the session a TTL instead")
+	case len(s.ServiceChecks) > 0 || slices.ContainsFunc(slices.Concat(s.Checks, s.NodeChecks), func(c string) bool { return c != nodeCheck }):
+		r.fail(http.StatusNotImplemented, "raftcask has no health checks but serfHealth, so no other can end a session: give the session a TTL instead")
 	default:
 		s.Node = cmp.Or(s.Node, r.cfg.Node)
-		text, _ := json.Marshal(s.description) // strings never fail
+		stored := record{description: s.description}
+		checksNode := len(s.Checks) > 0 && len(s.NodeChecks) > 0 // in Consul, either list can switch it off
+		if ttl == 0 && checksNode {
+			stored.EndsWith = r.cfg.Node
+		}
+		text, _ := json.Marshal(stored) // strings never fail
 		if id, ok := r.run(web.Args("CONSUL", "GRANT", millis(graceFactor*ttl), millis(delay), behavior, string(text))...); ok {
 			r.send(http.StatusOK, struct{ ID string }{string(id.Bytes())})
 		}
@@ -193,8 +209,13 @@ func (r *request) readSessions(args [][]byte) ([]session, *view) {
 		if l.Release {
 			s.Behavior = "release"
 		}
-		if json.Unmarshal(l.Description, &s.description) != nil { // a lease of LEASE GRANT
-			s.TTL = (l.TTL / graceFactor).String()
+		var stored record
+		if json.Unmarshal(l.Description, &stored) != nil { // a lease of LEASE GRANT
+			stored.TTL = (l.TTL / graceFactor).String()
+		}
+		s.description = stored.description
+		if stored.EndsWith != "" {
+			s.NodeChecks = []string{nodeCheck}
 		}
 		sessions = append(sessions, s)
 	}

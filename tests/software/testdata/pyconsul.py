@@ -13,6 +13,9 @@ watcher = consul.Consul(host=host, port=int(port))
 assert c.status.leader() in c.status.peers()
 assert c.kv.put("app/mode", b"\x00fast", cas=0, flags=7)
 assert not c.kv.put("app/mode", "slow", cas=0)
+assert c.kv.put("app//db", "postgres")
+assert c.kv.get("app/db")[1]["Value"] == c.kv.get("app//db")[1]["Value"] == b"postgres"
+assert c.kv.delete("app//db")
 index, entry = c.kv.get("app/mode")
 assert (entry["Value"], entry["Flags"]) == (b"\x00fast", 7), entry
 session = c.session.create(name="job", ttl=30, behavior="delete", lock_delay=0)
