@@ -1,7 +1,8 @@
-// Founding a cluster: ../member_bootstrap.go, ../member_init.go and Server.initCluster.
+// Founding a cluster: ../member_bootstrap.go, ../member_init.go and ../member_alone.go.
 //
 // A new node proposes a set of founders. Each founder saves its agreement, and asks the others for
 // theirs. It founds the cluster when all have agreed, and withdraws when one rejects the set.
+// A node without --join founds a cluster at once, and stays its only member.
 //
 // Promise, by the name of its violation:
 //   second-cluster  No cluster begins to serve while a disk holds another one that has served.
@@ -13,10 +14,11 @@
 // Settings:
 //   N       The number of machines.
 //   JOIN    The set of machines that --join lists, or 0 if one name stands for all.
-//   EXPECT  --bootstrap-expect. 0 stands for init, which may be repeated, as embedded nodes do.
+//   EXPECT  --bootstrap-expect. 0 stands for init, which may be repeated.
 //   WIPES   How many disks may be lost.
 //   SETS    How many sets may be proposed: 2 or 3.
-//   ONCE    Assume that nobody proposes after a cluster has served (init by hand, or JoinOnly).
+//   FIRST   Machine 0 begins without --join. While it has data, an operator adds and removes it.
+//   ONCE    Assume that nobody proposes after a cluster has served: init is not repeated.
 //   LISTED  Assume that --join lists every node that becomes a member.
 //   TIMELY  Assume that a new node hears of any member or founder before it proposes.
 #include "common.pml"
@@ -25,6 +27,8 @@ mtype = {
 	await_unseen,   // nobody proposes while the unseen nodes of --join could be a cluster
 	one_set,        // a node agrees to one set at a time
 	all_agree,      // a founding needs all founders, not just a majority
+	stands_alone,   // a node without --join admits nobody, and joins nobody
+	needs_join,     // a directory with other members does not start without --join
 	never_again,    // a node never agrees to a set that it has rejected
 	await_successor // a silent founder counts as lost only when a new id has taken its name
 };
@@ -39,6 +43,13 @@ byte cluster[N], prepared[N], rejected[N]; // identity.json
 byte agreed[N];                            // in memory: whose agreement a node has heard
 byte leaving;                              // in memory: the nodes that have heard a rejection
 
+#ifdef FIRST
+byte alone = ONE(0); // the machines that run without --join
+byte grown;          // the clusters that have admitted a node
+#else
+#define alone 0
+#endif
+
 byte view, chosen, i; // scratch: 0 between steps, so that they add no states
 
 #define IS_NEW(n)       (!cluster[n] && !prepared[n])
@@ -46,10 +57,11 @@ byte view, chosen, i; // scratch: 0 between steps, so that they add no states
 #define PURSUING        (MY_SET && !cluster[me] && !HAS(leaving, me))
 #define FOUNDER(n, set) HAS(founders[set] & ~lost[set], n)
 #define SILENT          (founders[MY_SET] & ~agreed[me])
+#define KEPT_ALONE      (ON(stands_alone) -> alone : 0)
 #ifdef LISTED
-#define ELIGIBLE JOIN
+#define ELIGIBLE (JOIN & ~KEPT_ALONE)
 #else
-#define ELIGIBLE ALL
+#define ELIGIBLE (ALL & ~KEPT_ALONE)
 #endif
 
 // With --bootstrap-expect, the founder with the lowest id proposes. With init, any node does.
@@ -157,10 +169,34 @@ inline withdraw() { d_step {
 } }
 
 inline join(n) { d_step {
-	IS_NEW(me) && HAS(served, cluster[n]) && HAS(ELIGIBLE, me) ->
+	IS_NEW(me) && HAS(served, cluster[n]) && HAS(ELIGIBLE, me) && !HAS(KEPT_ALONE, n) ->
 	printf("%d joins cluster %d\n", me, cluster[n]);
+#ifdef FIRST
+	ADD(grown, cluster[n]);
+#endif
 	cluster[me] = cluster[n]
 } }
+
+#ifdef FIRST
+inline foundAlone() { d_step {
+	HAS(alone, me) && IS_NEW(me) && sets < SETS ->
+	sets++;
+	founders[sets] = ONE(me);
+	MY_SET = sets;
+	decide()
+} }
+
+#define HAS_OTHERS (SIZE(founders[cluster[me]]) > 1 || HAS(grown, cluster[me]))
+
+// Node.checkAlone. A start that is refused changes nothing.
+inline restart() { d_step {
+	me == 0 && cluster[me] && (HAS(alone, me) || !HAS_OTHERS || !ON(needs_join)) ->
+	if
+	:: HAS(alone, me) -> printf("%d restarts with --join\n", me); REMOVE(alone, me)
+	:: else -> printf("%d restarts without --join\n", me); ADD(alone, me)
+	fi
+} }
+#endif
 
 inline loseDisk() { d_step {
 	wipes < WIPES && sets > 0 ->
@@ -181,6 +217,10 @@ active [N] proctype node() {
 	:: foundWithoutLost()
 	:: withdraw()
 	:: EACH(join)
+#ifdef FIRST
+	:: foundAlone()
+	:: restart()
+#endif
 	:: loseDisk()
 	od
 }
