@@ -1,4 +1,5 @@
 # Three nodes on one machine, to try containers out: `make image`, then `docker compose -p raftcask -f deploy/compose.yaml up -d`.
+# Create the cluster once: `docker compose -p raftcask -f deploy/compose.yaml exec n1 /raftcask cluster init`.
 # All three share this machine's disk and power; a cluster that is to survive a machine needs three machines.
 version: "3.7" # read by docker-compose 1; newer ones ignore it
 
@@ -34,13 +35,6 @@ services:
     command: ["serve", "--id", "n3"]
     ports: ["127.0.0.1:7381:7379", "127.0.0.1:8381:8379"]
     volumes: ["n3:/data"]
-  init: # creates the cluster, and ends; if a cluster exists, it changes nothing
-    image: raftcask:latest
-    env_file: secret.env
-    command: ["cluster", "init", "--addr", "n1,n2,n3", "--wait", "10m"]
-    depends_on: [n1, n2, n3]
-    healthcheck:
-      disable: true
 
 volumes:
   n1:
