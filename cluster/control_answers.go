@@ -290,6 +290,11 @@ func (n *Node) welcomed(from string, req welcomeRequest, a *answerHead) error {
 	if req.ClusterID == "" {
 		return fmt.Errorf("welcome from %q without a cluster id", from)
 	}
+	if n.cfg.Alone {
+		a.refuse("%s", standsAlone(n.ID(), n.addrs.Alive()))
+		n.setRefusal(a.Reason)
+		return nil
+	}
 	if req.Level > n.levels.supported() {
 		a.refuse("it supports only level %d", n.levels.supported())
 		return nil

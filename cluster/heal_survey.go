@@ -165,6 +165,9 @@ func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
 	return d
 }
 
+// listenTime is enough for a leader, which asks each member once a second.
+const listenTime = 2 * time.Second
+
 // addUnknownMembers says where a directory that was marked as restored looks for members that have
 // joined after its snapshot.
 func (n *Node) addUnknownMembers(ctx context.Context, c *triage.Case) {

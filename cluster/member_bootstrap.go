@@ -363,40 +363,15 @@ func (n *Node) sayWaiting() {
 		n.waitingSaid = now.Add(waitingFirst - waitingPause)
 	case now.Sub(n.waitingSaid) >= waitingPause:
 		n.waitingSaid = now
-		n.log.Info("this node is in no cluster yet", "waiting_for", n.waitingFor())
+		n.log.Info("this node is in no cluster yet", "waiting_for", n.WaitingFor())
 		if unknown := n.unknownHosts(); len(unknown) > 0 {
 			n.log.Warn("no such host: check --join", "hosts", unknown)
 		}
 	}
 }
 
-const (
-	// listenTime is enough for a leader, which asks each member once a second.
-	listenTime = 2 * time.Second
-	// soughtTime is enough for gossip to bring the addresses of that leader's cluster.
-	soughtTime = 30 * time.Second
-)
-
-// mayBeMissed reports whether a node without --join must not found a cluster yet. It may be the
-// first node of a cluster that has grown, and have lost its disk. It cannot ask, so it listens for
-// a moment whether that cluster looks for it. A node on loopback starts at once.
-func (n *Node) mayBeMissed() bool {
-	peers, listens := n.cfg.Peers.(interface {
-		Sought(within time.Duration) bool
-	})
-	if id := n.identity.Get(); !listens || len(n.cfg.Join) > 0 || id.ClusterID != "" || id.Prepared != nil {
-		return false
-	}
-	if host, _, _ := net.SplitHostPort(n.cfg.PeerAddr); host == "localhost" || net.ParseIP(host).IsLoopback() {
-		return false
-	}
-	return time.Since(n.opened) < listenTime || peers.Sought(soughtTime) || n.gossip.Seeker() != ""
-}
-
 // sayOutgrown logs, once, that the cluster has more nodes than this node expected when it was
-// founded. With the same settings and an empty directory, the node could found a second cluster. If
-// it was the first node, and has no --join, it would do so unless the others run
-// (mayBeMissed).
+// founded. With the same settings and empty directories, some of them could found a second cluster.
 func (n *Node) sayOutgrown() {
 	s := n.group.instance()
 	if n.outgrownSaid || n.cfg.BootstrapExpect == 0 || s == nil || len(s.servers()) <= n.cfg.BootstrapExpect {
@@ -425,7 +400,8 @@ func (n *Node) unknownHosts() []string {
 	return unknown
 }
 
-func (n *Node) waitingFor() string {
+// WaitingFor says what a node that is in no cluster waits for.
+func (n *Node) WaitingFor() string {
 	id, members := n.identity.Get(), n.addrs.Alive()
 	n.mu.Lock()
 	refusal := n.refusal
@@ -445,8 +421,6 @@ func (n *Node) waitingFor() string {
 	switch met := n.addrs.InCluster(); {
 	case id.Prepared == nil && len(met) > 0:
 		return fmt.Sprintf("%s, which was in cluster %s; if that cluster is gone for good, start this node with an empty directory", datadir.NameOf(met[0].ID), met[0].ClusterID)
-	case n.mayBeMissed():
-		return "the cluster that looks for a member at this address; mount that member's volume, or remove the member from it"
 	case id.Prepared != nil:
 		for _, m := range id.Prepared.Members {
 			if m.ID != n.ID() && !slices.ContainsFunc(members, func(other gossip.Member) bool { return other.ID == m.ID }) {
@@ -459,5 +433,6 @@ func (n *Node) waitingFor() string {
 	case n.cfg.BootstrapExpect > 0:
 		return fmt.Sprintf("%d nodes with the same --bootstrap-expect, seen %d", n.cfg.BootstrapExpect, seen)
 	}
-	return fmt.Sprintf("a node that is in a cluster (--join %s); seen %d other nodes, none in a cluster; for a new cluster, run \"raftcask cluster init\"", strings.Join(n.cfg.Join, ","), len(members))
+	return fmt.Sprintf("a node that is in a cluster (--join %s); seen %d other nodes, none in a cluster; for a new cluster, run \"raftcask cluster init\", or call Init of an embedded node",
+		strings.Join(n.cfg.Join, ","), len(members))
 }

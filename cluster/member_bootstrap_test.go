@@ -637,22 +637,20 @@ func TestMemberStaysReadyAfterADeposedLeaderRefusesIt(t *testing.T) {
 	})
 }
 
-// TestFirstNodeSaysThatItNeedsJoinNow: a node was started without --join, and others joined it.
-// Then it lost its disk, and its unit file started it again. It founded a second cluster, in which
-// clients did not find their keys. Before this was fixed, only the documentation warned of that.
-func TestFirstNodeSaysThatItNeedsJoinNow(t *testing.T) {
+// TestOutgrownFounderSaysThatItNeedsJoinNow: with the same settings and empty directories, the
+// founders would create a second cluster beside the nodes that have joined.
+func TestOutgrownFounderSaysThatItNeedsJoinNow(t *testing.T) {
 	t.Parallel()
 	clustertest.InVirtualTime(t, func(t *testing.T) {
 		c := newTestCluster(t, nil)
 		log := c.keepLog()
-		n1 := c.mustStart("n1", "", 1)
-		c.awaitReady(n1)
+		n1 := c.three()[0]
 		const advice = "start this node with --join and without --bootstrap-expect"
 		if strings.Contains(log.String(), advice) {
-			t.Error("a node says so while it is alone")
+			t.Error("a node says so before the cluster has grown")
 		}
-		c.mustStart("n2", "", 0, n1.GossipAddr())
-		clustertest.While(t, "the first node does not say so", func() bool { return !strings.Contains(log.String(), advice) })
+		c.mustStart("n4", "", 0, n1.GossipAddr())
+		clustertest.While(t, "no founder says so", func() bool { return !strings.Contains(log.String(), advice) })
 	})
 }
 

@@ -91,6 +91,8 @@ func (n *Node) whyNotFresh() string {
 		return "is bootstrapping cluster " + id.Prepared.ClusterID
 	case n.cfg.BootstrapExpect > 0:
 		return fmt.Sprintf("creates a cluster by itself when %d nodes run (--bootstrap-expect)", n.cfg.BootstrapExpect)
+	case n.cfg.Alone:
+		return "runs without --join, so it stands alone; restart it with --join"
 	case len(met) > 0:
 		return fmt.Sprintf("has met %s of cluster %s; start that node, or, if the cluster is gone for good, start %s with an empty directory",
 			datadir.NameOf(met[0].ID), met[0].ClusterID, id.Name)
@@ -121,7 +123,7 @@ func (n *Node) awaitFounding(ctx context.Context, set *datadir.Founders) AdminRe
 		wait.For(ctx, rand.N(initTimeout/2)) // otherwise the callers would ask again together, for ever
 		return AdminResult{Message: errOtherFounding.Error()}
 	}
-	return AdminResult{Message: "the bootstrap has begun, and waits for " + n.waitingFor()}
+	return AdminResult{Message: "the bootstrap has begun, and waits for " + n.WaitingFor()}
 }
 
 // proposeAll creates a set of all new nodes that this one has met, and agrees to it. From then on,

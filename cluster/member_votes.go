@@ -115,6 +115,9 @@ func (m *membership) welcome(ctx context.Context, s *raftInstance, servers []raf
 			return m.tellRemoved(ctx, s, node.ID, a.Applied)
 		}
 	}
+	if m.cfg.Alone {
+		return m.refuseNewcomer(ctx, node)
+	}
 	var healing *datadir.Healing
 	if other, taken := serverNamed(servers, datadir.NameOf(node.ID)); taken {
 		var waits *DiskState

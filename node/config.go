@@ -31,14 +31,10 @@ type Config struct {
 	// port on the same host. The default is a free port on loopback. A new node is named after its
 	// Addr, unless the setting "id" names it.
 	Addr string
-	// Join has the Addr of all nodes, and may be the same list for each. Nodes with empty
-	// directories found a cluster when all of them run, and no cluster has contacted them for ten
-	// seconds (three on loopback). With only one address, the node only joins. A new node without
-	// Join founds a cluster by itself.
+	// Join has the Addr of all nodes, and may be the same list for each. A new node with Join waits
+	// until a cluster admits it, or until Node.Init creates one. A node without Join stands alone:
+	// it serves at once, and admits no other node.
 	Join []string
-	// JoinOnly keeps the node from founding a cluster. Set it once the cluster runs: otherwise the
-	// nodes found a second one if all their directories seem empty, as when no volume is mounted.
-	JoinOnly bool
 
 	// Secret is the text from "raftcask secret". All nodes need the same one. A node without a
 	// secret listens only on loopback.
@@ -70,7 +66,7 @@ func (c *Config) options() (_ *settings.Options, flushLog func(), _ error) {
 		return nil, nil, err
 	}
 	useDefaults(o, flags)
-	if err := c.check(o, flags); err != nil {
+	if err := c.check(o); err != nil {
 		return nil, nil, err
 	}
 	variables := map[string]string{flagset.SecretVariable: c.Secret, flagset.PasswordVariable: c.Password}
@@ -85,13 +81,11 @@ func (c *Config) options() (_ *settings.Options, flushLog func(), _ error) {
 }
 
 // check finds the mistakes that only a Config can have.
-func (c *Config) check(o *settings.Options, flags *pflag.FlagSet) error {
+func (c *Config) check(o *settings.Options) error {
 	unprotected := c.Secret == "" && o.Access.SecretFile == "" && !o.Access.AlsoOpen
 	switch {
 	case slices.ContainsFunc(c.Join, func(addr string) bool { return strings.TrimSpace(addr) == "" }):
 		return errors.New("an address in Config.Join is empty")
-	case c.JoinOnly && (len(o.Join) == 0 || flags.Changed("bootstrap-expect")):
-		return errors.New("a node with Config.JoinOnly needs Join, and no bootstrap-expect")
 	case unprotected && !server.Loopback(o.Gossip.Bind):
 		return fmt.Errorf("a node without a secret listens only on loopback, not on %s: give all nodes the output of \"raftcask secret\" in Config.Secret", o.Gossip.Bind)
 	case len(c.Client.Addrs) > 0 || c.Client.Dialer != nil:
@@ -100,13 +94,6 @@ func (c *Config) check(o *settings.Options, flags *pflag.FlagSet) error {
 		return errors.New("the setting tls-cert and Config.Client.TLS belong together: client.LoadTLS makes the latter")
 	}
 	return nil
-}
-
-// founds reports whether the node founds a cluster with those of Join. One address is a seed, and
-// no list of all nodes: if the seed had lost its directory, the two would found a second cluster.
-func (c *Config) founds(o *settings.Options) bool {
-	listed := slices.Compact(slices.Sorted(slices.Values(o.Join)))
-	return len(listed) > 1 && !c.JoinOnly && o.BootstrapExpect == 0 && !o.NonVoter
 }
 
 // set sets the flags from the fields, from Settings, and last from the file.

@@ -2,10 +2,10 @@ package node_test
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"log"
 	"os"
-	"path/filepath"
 
 	"github.com/raftcask/raftcask/node"
 )
@@ -30,28 +30,23 @@ func ExampleStart() {
 	// 2
 }
 
-// A second node joins the cluster of a first one.
-func ExampleStart_join() {
-	dir, err := os.MkdirTemp("", "example")
-	check(err)
-	defer func() { check(os.RemoveAll(dir)) }()
+// Three copies of a program form a cluster. One of them gets the flag -init at its first start.
+func ExampleNode_Init() {
+	addr := flag.String("addr", "127.0.0.1:10379", "the address of this copy")
+	create := flag.Bool("init", false, "create the cluster")
+	flag.Parse()
 
 	ctx := context.Background()
-	first, err := node.Start(ctx, node.Config{Dir: filepath.Join(dir, "first")})
+	n, err := node.Start(ctx, node.Config{
+		Dir: "data", Addr: *addr, Join: []string{"127.0.0.1:10379", "127.0.0.1:10380", "127.0.0.1:10381"},
+	})
 	check(err)
-	check(first.Ready(ctx))
-	check(first.Client().Set(ctx, "greeting", []byte("hello")))
-
-	second, err := node.Start(ctx, node.Config{Dir: filepath.Join(dir, "second"), Join: []string{first.Addr("gossip-addr")}})
-	check(err)
-	check(second.Ready(ctx))
-	value, err := second.Client().Get(ctx, "greeting")
-	check(err)
-	fmt.Println(string(value))
-
-	check(second.Close())
-	check(first.Close())
-	// Output: hello
+	if *create {
+		check(n.Init(ctx))
+	}
+	check(n.Ready(ctx))
+	fmt.Println(n.Client().Incr(ctx, "starts"))
+	check(n.Close())
 }
 
 func check(err error) {

@@ -63,7 +63,7 @@ func onDisks(t *testing.T, stopTimeout string) (all []Config, nodes []*Node, dis
 		disks = append(disks, &disk{answers: make(chan struct{})})
 		all[i].adjust, all[i].Settings["stop-timeout"] = disks[i].install, stopTimeout
 	}
-	nodes = startAll(t, all)
+	nodes = found(t, all)
 	wantCount(t, nodes[0], 1)
 	return all, nodes, disks
 }
@@ -124,7 +124,7 @@ func TestCopyWhoseVotesAreWipedHeals(t *testing.T) {
 	}
 	t.Parallel()
 	all := copies(t)
-	nodes := startAll(t, all)
+	nodes := found(t, all)
 	wantCount(t, nodes[0], 1)
 	leader := leaderOf(t, nodes)
 	i := (leader + 1) % 3

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"os"
-	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -37,7 +35,7 @@ func TestTwoSeedsWithoutTheirVolumesFoundNoSecondCluster(t *testing.T) {
 	for i := range all {
 		all[i].Join, all[i].Settings["replace-after"] = all[0].Join[:2], "1s"
 	}
-	nodes := startAll(t, all)
+	nodes := found(t, all)
 	wantCount(t, nodes[0], 1)
 	awaitVoters(t, nodes[4], "5")
 	for i := range 2 {
@@ -47,23 +45,61 @@ func TestTwoSeedsWithoutTheirVolumesFoundNoSecondCluster(t *testing.T) {
 	wantCount(t, startAll(t, all[:2])[0], 2)
 }
 
-func TestOneNodeGrowsToThree(t *testing.T) {
+func TestCopiesWithoutTheirVolumesFoundNoSecondCluster(t *testing.T) {
 	t.Parallel()
 	all := copies(t)
-	first := start(t, Config{Dir: all[0].Dir, Logger: all[0].Logger, Settings: all[0].Settings})
-	wantCount(t, first, 1)
-	must(t, first.Close())
-	for i := range all {
-		all[i].JoinOnly = true
+	nodes := found(t, all)
+	wantCount(t, nodes[0], 1)
+	for _, n := range nodes {
+		must(t, n.Close())
 	}
-	wantCount(t, startAll(t, all)[2], 2)
+	for i, cfg := range all {
+		cfg.Dir = t.TempDir()
+		nodes[i] = start(t, cfg)
+	}
+	found(t, copies(t)) // they have as much time as a founding takes
+	for _, n := range nodes {
+		awaitLack(t, n, "call Init")
+	}
+	for _, n := range nodes {
+		must(t, n.Close())
+	}
+	wantCount(t, found(t, all)[2], 2) // this Init changes nothing
+}
+
+func TestOneNodeGrowsToThreeOnlyWithJoin(t *testing.T) {
+	t.Parallel()
+	all := copies(t)
+	alone := all[0]
+	alone.Join = nil
+	first := found(t, []Config{alone})[0]
+	wantCount(t, first, 1)
+	second := start(t, all[1])
+	awaitLack(t, second, "with --join "+all[1].Addr)
+	must(t, first.Close())
+
+	first = startAll(t, []Config{all[0], all[2]})[0]
+	must(t, second.Ready(testContext(t)))
+	wantCount(t, second, 2)
+	must(t, first.Close())
+	_, err := Start(testContext(t), alone)
+	wantCause(t, err, "start it with --join "+strings.Join(slices.Sorted(slices.Values(all[0].Join[1:])), ","))
+}
+
+func TestInitEndsWithItsNode(t *testing.T) {
+	t.Parallel()
+	n := start(t, copies(t)[0])
+	ended := make(chan error)
+	go func() { ended <- n.Init(testContext(t)) }()
+	must(t, n.Close())
+	wantCause(t, <-ended, "closed")
 }
 
 func TestRemovedNodeTellsItsProgram(t *testing.T) {
 	t.Parallel()
 	all := copies(t)
 	all[2].Settings["id"] = "third"
-	nodes := startAll(t, all)
+	nodes := found(t, all)
 	rig.Eventually(t, func() error {
 		_, refused := nodes[0].Client().Do(t.Context(), "RAFTCASK", "REMOVE", "third")
 		soon, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -97,27 +133,4 @@ func TestStartEndsWithItsContextWhileItLoadsTheKeys(t *testing.T) {
 		t.Fatalf("Start has returned %v", err)
 	}
 	wantCount(t, start(t, cfg), 2)
-}
-
-func TestSeedsAreWarnedOfASecondCluster(t *testing.T) {
-	t.Parallel()
-	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
-	must(t, err)
-	t.Cleanup(func() { _ = log.Close() })
-	all := copies(t)
-	for i := range all {
-		all[i].Join = all[0].Join[:2]
-	}
-	all[0].Logger = slog.New(slog.NewTextHandler(log, nil))
-	seed := startAll(t, all)[0]
-	rig.Eventually(t, func() error {
-		status, err := seed.Client().Do(t.Context(), "RAFTCASK", "STATUS")
-		if !strings.Contains(strings.ReplaceAll(fmt.Sprint(status), `\`, ""), `"founds":true`) {
-			return errors.Join(errors.New("the doctor is not told"), err)
-		}
-		if text, err := os.ReadFile(log.Name()); !strings.Contains(string(text), "set JoinOnly") {
-			return errors.Join(errors.New("the log has no warning"), err)
-		}
-		return nil
-	})
 }

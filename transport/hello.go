@@ -229,9 +229,6 @@ func (p *Peer) acceptHello(conn net.Conn) (Hello, route, error) {
 // that node.
 func (p *Peer) route(h Hello) (route, string) {
 	if h.To != p.cfg.NodeID {
-		if h.ClusterID != "" {
-			p.sought.Store(new(time.Now()))
-		}
 		return route{}, fmt.Sprintf("this is node %s, not %s", p.cfg.NodeID, h.To)
 	}
 	if reason := refuseCluster(h.Kind, p.cfg.ClusterID(), h.ClusterID); reason != "" {
@@ -251,13 +248,6 @@ func (p *Peer) route(h Hello) (route, string) {
 		return route{closed: true}, fmt.Sprintf("this node has no raft group %d", h.Group)
 	}
 	return route{stream: stream}, ""
-}
-
-// Sought reports whether a member of a cluster has looked for another node at this address within
-// the given time.
-func (p *Peer) Sought(within time.Duration) bool {
-	last := p.sought.Load()
-	return last != nil && time.Since(*last) < within
 }
 
 // refuseCluster returns why two nodes may not connect, or "". Nodes without a cluster may open and

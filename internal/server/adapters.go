@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/data/feed"
@@ -68,9 +67,6 @@ func (f forwarder) Call(ctx context.Context, addr string, kind transport.Kind, g
 
 // peers adapts the peer port to the cluster.
 type peers struct{ port *transport.Peer }
-
-// Sought lets a node without --join notice that a cluster misses a member here.
-func (p peers) Sought(within time.Duration) bool { return p.port.Sought(within) }
 
 // CallReport implements cluster.ReportPeers.
 func (p peers) CallReport(ctx context.Context, addr string, req []byte) ([]byte, error) {

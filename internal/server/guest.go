@@ -19,10 +19,9 @@ import (
 // and it can end without the process.
 type Guest struct{ first *Server }
 
-// StartGuest is Start for a Guest. If inits is true, the node does what "raftcask cluster init"
-// does, because a program has no operator at its first start.
-func StartGuest(ctx context.Context, cfg Config, inits bool) (*Guest, error) {
-	cfg.guest, cfg.inits, cfg.newName = true, inits, nameOfAddr(cfg.Gossip)
+// StartGuest is Start for a Guest.
+func StartGuest(ctx context.Context, cfg Config) (*Guest, error) {
+	cfg.guest, cfg.newName = true, nameOfAddr(cfg.Gossip)
 	s, err := Start(ctx, cfg)
 	if err != nil {
 		return nil, err
@@ -82,11 +81,8 @@ func (g *Guest) Serves(ctx context.Context) error {
 		return err
 	}
 	node := s.node.Load()
-	if why := s.lacks.Load(); why != nil && node.ClusterID() == "" {
-		return errors.New("the node is in no cluster yet: " + *why)
-	}
-	if err := node.Ready(); err != nil && node.ClusterID() == "" && !s.cfg.inits && s.cfg.BootstrapExpect == 0 {
-		return fmt.Errorf("%w; it only joins one that exists, because Join does not list several nodes, or JoinOnly is set", err)
+	if node.Live() == nil && node.ClusterID() == "" {
+		return errors.New("the node is in no cluster yet: it waits for " + node.WaitingFor())
 	}
 	if err := node.Ready(); err != nil {
 		return err
@@ -146,47 +142,22 @@ func (g *Guest) Dial(ctx context.Context) (net.Conn, error) {
 // two nodes that try at the same moment stop each other.
 const initPause = 400 * time.Millisecond
 
-// Join may list only a minority of a living cluster, so a new node first waits whether that cluster
-// contacts it. Members look for a lost one about once a second. Off loopback, silent machines
-// delay that by 2 s, and members of release 0.8 pause for up to 7.5 s.
-const (
-	listenOnLoopback = 3 * time.Second
-	listenOnNetwork  = 10 * time.Second
-)
-
-// initCluster founds a cluster when all nodes of Join have met, unless one of them knows a cluster.
-func (s *Server) initCluster(ctx context.Context) {
-	node := s.node.Load()
-	if node.ClusterID() != "" {
-		return
-	}
-	listen := listenOnNetwork
-	if Loopback(s.cfg.Gossip.Bind) {
-		listen = listenOnLoopback
-	}
-	s.lacks.Store(new(fmt.Sprintf("it waits %v for an existing cluster to contact it", listen)))
-	wait.For(ctx, listen)
-	for wait.For(ctx, initPause/2+rand.N(initPause)) {
-		result, err := node.Init(ctx, 0)
-		if strings.HasPrefix(result.Message, "created") { // it may be a mistake, if volumes are not mounted
-			s.log.Warn("all nodes of Join had empty data directories, so they have " + result.Message)
+// Init does what "raftcask cluster init" does. If ctx ends first, the error says what is missing.
+func (g *Guest) Init(ctx context.Context) error {
+	missing := "the other nodes have not answered"
+	for more := ctx.Err() == nil; more; more = wait.For(ctx, initPause/2+rand.N(initPause)) {
+		s := g.current()
+		if err := s.closedBecause(); err != nil {
+			missing = err.Error()
+			continue
 		}
-		if err != nil || result.Done { // it refuses only a read replica
-			s.lacks.Store(nil)
-			return
+		result, err := s.node.Load().Init(ctx, 0)
+		if err != nil || result.Done {
+			return err
 		}
-		s.lacks.Store(new(cmp.Or(s.reach.describeObstacle(), result.Message)))
-	}
-}
-
-// warnOfSecondCluster logs, once, that the cluster has members which Join does not list. A founding
-// waits only for the listed ones, so it could leave the data of the others behind.
-func (s *Server) warnOfSecondCluster(ctx context.Context) {
-	for wait.Tick(ctx, time.Second) {
-		if len(s.node.Load().Places()) > len(s.cfg.Join) {
-			s.log.Warn("the cluster has more members than Join lists: set JoinOnly from now on; " +
-				"otherwise, if the nodes of Join lose their data, they may create a second cluster")
-			return
+		if ctx.Err() == nil { // otherwise the message may be only about ctx
+			missing = cmp.Or(s.reach.describeObstacle(), result.Message)
 		}
 	}
+	return fmt.Errorf("no cluster yet: %s (%w)", missing, context.Cause(ctx))
 }

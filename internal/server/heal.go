@@ -122,7 +122,7 @@ func (v *supervisor) stopForRestart(ctx context.Context, s *Server, why *restart
 }
 
 // foundNothing keeps a node that has been in a cluster from founding a second one.
-func (c *Config) foundNothing() { c.BootstrapExpect, c.inits = 0, false }
+func (c *Config) foundNothing() { c.BootstrapExpect = 0 }
 
 // await returns why the parts must stop. It returns nil when ctx ends, or the node is no member any
 // more.

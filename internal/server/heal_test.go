@@ -610,22 +610,3 @@ func TestRepeatingTheAdviceKeepsTheRepairedNode(t *testing.T) {
 		}
 	})
 }
-
-func TestFirstNodeWithoutItsVolumeFoundsNoSecondCluster(t *testing.T) {
-	t.Parallel()
-	withSecret(t, 3, func(r *rack) {
-		first := r.machines[0]
-		id, withSecret := first.node().ClusterID(), first.change
-		r.kill(first)
-		time.Sleep(5 * time.Minute)
-		first.disk, first.change = simdisk.NewMem(), func(cfg *Config) {
-			withSecret(cfg)
-			cfg.Join, cfg.BootstrapExpect = nil, 1
-		}
-		first.start()
-		r.await("the node is in a cluster", func() bool { return first.node() != nil && first.node().ClusterID() != "" })
-		if got := first.node().ClusterID(); got != id {
-			r.t.Errorf("it has founded cluster %s beside %s", got, id)
-		}
-	})
-}

@@ -27,6 +27,7 @@ func TestBackupBecomesAClusterAgain(t *testing.T) {
 	// If damage keeps every node from starting, an operator salvages the data of one.
 	mustSay(t, 0, "saved 50 keys", "cask", "salvage", c.Nodes[0].Data, salvaged)
 	mustSay(t, 0, "holds 50 keys", "recover", "--backup", salvaged, filepath.Join(c.Dir, "r3"))
+	restored.Flags = []string{"--join", restored.Gossip}
 	restored.Start()
 	restored.WaitReady()
 	fresh := harness.NewNode(t, c.Dir, "r2", "--join", restored.Gossip)

@@ -45,9 +45,8 @@ func TestProgramsOfThePageOnEmbeddedNodes(t *testing.T) {
 	server.Start()
 	defer server.Kill()
 	copies := []*counter{{t: t, module: module, addr: addrs[0]}, {t: t, module: module, addr: addrs[1]}}
-	for _, c := range copies {
-		c.start()
-	}
+	copies[0].start("-init")
+	copies[1].start()
 	for _, c := range copies {
 		c.awaitAbove(0)
 	}
@@ -115,8 +114,8 @@ type counter struct {
 
 func (c *counter) dir() string { return filepath.Join(c.module, strings.ReplaceAll(c.addr, ":", "-")) }
 
-func (c *counter) start() {
-	process, err := rig.StartLogged(exec.Command(filepath.Join(c.module, "bin/counter"), c.dir(), c.addr), c.dir()+".log")
+func (c *counter) start(flags ...string) {
+	process, err := rig.StartLogged(exec.Command(filepath.Join(c.module, "bin/counter"), append(flags, c.dir(), c.addr)...), c.dir()+".log")
 	if err != nil {
 		c.t.Fatal(err)
 	}

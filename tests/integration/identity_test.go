@@ -168,7 +168,7 @@ func TestDirectoryOfAnotherClusterDoesNotMix(t *testing.T) {
 	here.Nodes[0].Stop()
 
 	stray := here.Nodes[0]
-	stray.Flags = []string{"--bootstrap-expect", "1", "--join", there.Nodes[0].Gossip}
+	stray.Flags = []string{"--join", there.Nodes[0].Gossip}
 	stray.Start()
 	harness.Eventually(t, time.Minute, "the node says that the seed belongs to another cluster", func() error {
 		for line := range strings.Lines(stray.Log()) {

@@ -39,7 +39,11 @@ func addNode(c *harness.Cluster, id string, flags ...string) *harness.Node {
 // never votes.
 func TestGrowAndShrinkUnderLoad(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, 1)
+	c := harness.NewCluster(t, 1)
+	c.Rejoin()
+	c.StartAll()
+	harness.MustCLI(t, time.Minute, "cluster", "init", "--nodes", "1", "--addr", c.AddrList())
+	c.WaitReady()
 	load := harness.StartWriters(t, c, 4)
 	load.WaitForProgress(t, 100)
 	addNode(c, "n2")

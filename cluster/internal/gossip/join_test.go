@@ -39,7 +39,7 @@ func runAt(t *testing.T, net *simnet.Net, i byte, self Member, seeds ...string) 
 	}
 }
 
-// The clock is virtual. An embedded node listens for 3 s on loopback, and for 10 s elsewhere.
+// The clock is virtual. A seed that knows of its cluster refuses a repeated init.
 func TestSeedWithoutItsVolumeIsFoundBeforeItFoundsASecondCluster(t *testing.T) {
 	for name, c := range map[string]struct {
 		removed time.Duration // how long ago the cluster has forgotten the seed, if it has

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -50,7 +51,9 @@ func startCluster(t *testing.T) *node {
 		metricsURL: "https://" + addr["http"] + "/metrics",
 	}
 	t.Cleanup(func() { _ = n.redis.Close() })
-	await(t, func() error { return n.redis.Set(t.Context(), "key", "value", 0).Err() })
+	await(t, func() error {
+		return errors.Join(n.redis.Do(t.Context(), "RAFTCASK", "INIT", 1).Err(), n.redis.Set(t.Context(), "key", "value", 0).Err())
+	})
 	return n
 }
 
@@ -63,6 +66,7 @@ func serve(t *testing.T, flags ...string) (addr map[string]string) {
 			addr[port] = rig.FreeAddr(t)
 			args = append(args, "--"+port+"-addr", addr[port])
 		}
+		args = append(args, "--join", addr["gossip"])
 		var log bytes.Buffer
 		ended := make(chan struct{})
 		go func() {

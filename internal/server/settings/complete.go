@@ -21,8 +21,13 @@ func (o *Options) Complete(flags *pflag.FlagSet, getenv func(name string) string
 	if !flags.Changed("bootstrap-expect") && len(o.Join) == 0 {
 		o.BootstrapExpect = 1
 	}
+	o.Alone = o.BootstrapExpect == 1
 	if o.NonVoter && (len(o.Join) == 0 || o.BootstrapExpect != 0) {
 		return flagset.Usagef("--non-voter: a read replica can only join an existing cluster: it needs --join, and no --bootstrap-expect")
+	}
+	if o.Alone && len(o.Join) > 0 {
+		return flagset.Usagef("--bootstrap-expect 1 contradicts --join: without its volume, the node would create a second cluster; " +
+			"leave --bootstrap-expect out, and if there is no cluster yet, run \"raftcask cluster init --nodes 1\"")
 	}
 	if o.Voters%2 == 0 {
 		return flagset.Usagef("--voters %d: must be odd: %d voters survive no more failures than %d", o.Voters, o.Voters, o.Voters-1)

@@ -51,9 +51,12 @@ func newNodes(t testing.TB, n int) *Cluster {
 }
 
 // joinThrough makes the nodes one cluster. They find each other through these gossip addresses.
+// A single node stands alone: call Rejoin, and restart it, before others join it.
 func (c *Cluster) joinThrough(gossip []string, flags ...string) {
 	for _, node := range c.Nodes {
-		node.Flags = append(node.Flags, "--bootstrap-expect", fmt.Sprint(len(c.Nodes)), "--join", strings.Join(gossip, ","))
+		if len(c.Nodes) > 1 {
+			node.Flags = append(node.Flags, "--bootstrap-expect", fmt.Sprint(len(c.Nodes)), "--join", strings.Join(gossip, ","))
+		}
 		node.Flags = append(node.Flags, flags...)
 	}
 }

@@ -84,7 +84,7 @@ function withWrites({ cluster, findings = [] }) {
   if (cluster.can_lose === 0) {
     return {
       tone: 'warn', brief: 'Can lose no node', says: 'Writes go on, but the cluster can lose no node.',
-      next: `${cluster.voters === 1 ? 'Each acknowledged write is on one disk only.' : rests} Three nodes survive a failure: start more with --join.`,
+      next: `${cluster.voters === 1 ? 'Each acknowledged write is on one disk only.' : rests} Three nodes survive a failure: start more, and give all of them --join.`,
     };
   }
   const actions = findings.filter((f) => f.status === 'action').length;
