@@ -87,3 +87,42 @@ func (m *machine) startRoughly(unlucky bool) {
 		return nil
 	})
 }
+
+// giveJoin gives the machine the settings of a member, from its next start on.
+func (m *machine) giveJoin() {
+	m.locked(func() { m.settings.join, m.settings.founders = m.w.addrs(gossipPort), 0 })
+}
+
+// growFirstNode lets the others join a node that began without --join. The operator adds the flag
+// only if that is needed. Then the power fails, and the node boots first, without its volume.
+func (w *world) growFirstNode() bool {
+	first := w.machines[0]
+	for _, m := range w.machines[1:] {
+		m.giveJoin()
+		m.holds.Store(0)
+	}
+	if poll(10*time.Second, w.allReady) != nil {
+		w.note("", "OPERATOR restart %s with --join", first.name)
+		first.giveJoin()
+		first.down(false)()
+	}
+	if !w.await(comesBack, "the others join "+first.name, w.allReady) {
+		return false
+	}
+
+	w.note("", "FAULT power cut; %s boots first, without its volume", first.name)
+	for _, m := range w.machines {
+		defer m.down(true)()
+	}
+	var volume *simdisk.Mem
+	first.locked(func() { volume = first.disk })
+	first.insert(simdisk.NewMem())
+	first.holds.Add(-1)
+	var err error
+	if poll(time.Minute, func() error { return w.ready(w.machines[:1]) }) == nil {
+		err = errors.New("it serves a second cluster")
+	}
+	first.down(false)
+	first.insert(volume)
+	return w.verdict(oneLeader, first.name+" without its volume", err)
+}

@@ -181,6 +181,7 @@ func (p *process) configLocked() server.Config {
 		Etcd: server.Etcd{Address: address(etcdPort)}, Access: server.Access{Secret: p.settings.secret},
 	}
 	cfg.Join, cfg.BootstrapExpect, cfg.MaxLevel = p.settings.join, p.settings.founders, p.settings.maxLevel
+	cfg.Alone = cfg.BootstrapExpect == 1 // as in package settings
 	cfg.Voters, cfg.NonVoter, cfg.ReadLease, cfg.Version = plan.voters, p.isReplica(), plan.readLease, "simulated"
 	cfg.Logger = slog.New(slog.NewTextHandler(p, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	cfg.Zone, cfg.Timing.Replace = p.zone(), plan.replaceAfter

@@ -94,6 +94,9 @@ func (w *world) create() bool {
 			if m.index < w.plan.voters && !w.plan.byInit {
 				m.settings.founders = w.plan.voters
 			}
+			if m.settings.founders == 1 {
+				m.settings.join = nil
+			}
 		})
 	}
 	founders := w.machines[:w.plan.voters]
@@ -101,8 +104,11 @@ func (w *world) create() bool {
 	if !w.await(comesBack, "the cluster is created", func() error { return w.ready(founders) }) {
 		return false
 	}
+	if w.plan.voters == 1 && !w.plan.byInit && len(w.machines) > 1 && !w.growFirstNode() {
+		return false
+	}
 	for _, m := range w.machines {
-		m.locked(func() { m.settings.join, m.settings.founders = w.addrs(gossipPort), 0 })
+		m.giveJoin()
 		m.holds.Store(0)
 	}
 	joined := w.await(comesBack, "all nodes have joined", func() error {
