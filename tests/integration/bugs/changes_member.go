@@ -10,6 +10,14 @@ var memberChanges = []change{
 	{"founders-wait-for-ever", "cluster TestFoundingSurvivesALostDisk", `clusters: map`, edits{
 		{"cluster/member_bootstrap.go", `|| !b.succeeded(silent) {`, `|| true {`},
 	}},
+	// A node without --join admits others, and so founds a second cluster when it loses its volume.
+	{"lone-node-admits-others", "cluster TestNodeWithoutJoinAdmitsNobodyUntilItHasJoin", `n2 says`, edits{
+		{"cluster/member_votes.go", `if m.cfg.Alone {`, `if false {`},
+	}},
+	// A member starts without --join.
+	{"member-without-join", "cluster TestMemberDoesNotStartWithoutJoin", `the start has returned <nil>`, edits{
+		{"cluster/member_alone.go", `if !n.cfg.Alone {`, `if true {`},
+	}},
 	// A removal is not refused when the remaining voters could not commit writes (consul #5922).
 	{"quorum-may-shrink", "cluster TestRemovalThatWouldLoseQuorumIsRefused", `member_admin_test.go:\d+: `, edits{
 		{"cluster/member_admin.go", `if err := c.checkRemoval(id); err != nil {`, `if err := c.checkRemoval(id); err != nil && false {`},
