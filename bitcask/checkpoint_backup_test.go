@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
@@ -80,10 +81,10 @@ func TestIncrementalBackupCopiesOnlyNewSegments(t *testing.T) {
 	if got := restored(t, fs); !maps.Equal(got, h.acked) {
 		t.Fatalf("%d keys were restored of %d", len(got), len(h.acked))
 	}
-	// The directory has no segments that the backup no longer needs.
-	names, err := fs.List("backup")
+	// The generation has no segments that it does not need.
+	names, err := fs.List(filepath.Join("backup", more.Generation))
 	must(t, err)
-	if len(names) != more.Segments+3 { // LOCK, MANIFEST, the empty active segment
+	if len(names) != more.Segments+2 { // MANIFEST, the empty active segment
 		t.Fatalf("%d segments, but the directory holds %v", more.Segments, names)
 	}
 }
@@ -93,9 +94,9 @@ func TestIncrementalBackupCopiesOnlyNewSegments(t *testing.T) {
 func TestIncrementalBackupReplacesADamagedCopy(t *testing.T) {
 	fs, want := smallStore(t)
 	s := mustOpen(t, tinyOptions(fs))
-	_, err := s.Backup(t.Context(), "backup")
+	first, err := s.Backup(t.Context(), "backup")
 	must(t, err)
-	damaged := disk.SegmentName("backup", 2)
+	damaged := firstSegment(t, fs, filepath.Join("backup", first.Generation))
 	flip(t, fs, damaged, 200)
 	if report, err := Verify(t.Context(), "backup", tinyOptions(noWrites(t, fs))); err != nil || len(report.Damage) != 1 || report.Damage[0].File != damaged {
 		t.Errorf("verify finds %+v, %v", report, err)
@@ -107,7 +108,7 @@ func TestIncrementalBackupReplacesADamagedCopy(t *testing.T) {
 		t.Fatalf("the half-restored store opens: %v", err)
 	}
 	report, err := s.Backup(t.Context(), "backup")
-	if err != nil || report.CopiedSegments != 1 {
+	if err != nil || report.CopiedSegments != 1 || report.DamagedSegments != 1 {
 		t.Fatalf("%+v, %v", report, err)
 	}
 	if got := restored(t, fs); !maps.Equal(got, want) {
@@ -170,9 +171,8 @@ func TestCrashDuringBackupLeavesTheOldOne(t *testing.T) {
 	}
 }
 
-// TestPowerLossAfterAKilledBackupLeavesOne: a backup is killed when its manifest is visible, but
-// not durable yet. Power is lost before each file operation of the next backup. Before this was fixed,
-// the next backup had by then removed files that the durable manifest named.
+// TestPowerLossAfterAKilledBackupLeavesOne: a backup is killed when its generation is visible, but
+// not durable yet. Power is lost before each file operation of the next backup.
 func TestPowerLossAfterAKilledBackupLeavesOne(t *testing.T) {
 	rng, mem := seeded(t), simdisk.NewMem()
 	var killed *simdisk.Mem
@@ -181,7 +181,7 @@ func TestPowerLossAfterAKilledBackupLeavesOne(t *testing.T) {
 		if replaced && op.Kind == simdisk.OpSyncDir && op.Name == "backup" {
 			killed = mem.KillClone()
 		}
-		replaced = op.Kind == simdisk.OpRename && op.To == filepath.Join("backup", disk.ManifestName)
+		replaced = op.Kind == simdisk.OpRename && strings.HasPrefix(op.To, filepath.Join("backup", "base-"))
 		return nil
 	})))
 	for _, value := range []string{"old", "new"} {
@@ -305,19 +305,21 @@ func TestBackupRefusesWhatItMustNotWriteOver(t *testing.T) {
 	}
 }
 
-// TestBackupRefusesABackupThatWasWrittenTo: somebody opened the backup as a store and wrote to it.
-// The next backup would delete those writes.
+// TestBackupRefusesABackupThatWasWrittenTo: somebody opened a generation as a store and wrote to it.
+// Pruning would delete those writes.
 func TestBackupRefusesABackupThatWasWrittenTo(t *testing.T) {
 	test := func(t *testing.T, writes int, killed bool) {
 		fs, _ := smallStore(t)
 		s := mustOpen(t, tinyOptions(fs))
-		_, err := s.Backup(t.Context(), "backup")
+		first, err := s.Backup(t.Context(), "backup")
 		must(t, err)
-		for range 100 { // so that the source has the higher index
-			must(t, s.Put([]byte("k"), []byte("of the source")))
-		}
+		generation := filepath.Join("backup", first.Generation)
+		must(t, s.Put([]byte("k"), []byte("of the source")))
+		_, err = s.Backup(t.Context(), "backup")
+		must(t, err)
+		want := contents(t, s)
 		must(t, s.Close())
-		b, err := Open("backup", tinyOptions(fs))
+		b, err := Open(generation, tinyOptions(fs))
 		must(t, err)
 		for n := range writes {
 			must(t, b.Put(fmt.Append(nil, "mine", n), make([]byte, 200)))
@@ -327,10 +329,15 @@ func TestBackupRefusesABackupThatWasWrittenTo(t *testing.T) {
 		if killed {
 			fs = left
 		}
-		if _, err = mustOpen(t, tinyOptions(fs)).Backup(t.Context(), "backup"); errors.Is(err, ErrNotEmpty) != (writes > 0) {
+		options := tinyOptions(fs)
+		options.Now = func() time.Time { return time.Now().AddDate(0, 1, 0) }
+		if _, err = mustOpen(t, options).Backup(t.Context(), "backup"); errors.Is(err, ErrNotEmpty) != (writes > 0) {
 			t.Errorf("the next backup: %v", err)
 		}
-		b, err = Open("backup", tinyOptions(fs))
+		if got := restored(t, fs); !maps.Equal(got, want) {
+			t.Errorf("the newest generation has %v", got)
+		}
+		b, err = Open(generation, tinyOptions(fs))
 		must(t, err)
 		for n := range writes {
 			wantValue(t, b, fmt.Sprint("mine", n), string(make([]byte, 200)))

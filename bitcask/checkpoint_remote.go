@@ -36,6 +36,22 @@ func OriginOfBackup(dir string) BackupOrigin { return OriginOfBackupOn(vfs.OS(),
 // OriginOfBackupOn is OriginOfBackup on any file system.
 func OriginOfBackupOn(fs vfs.FS, dir string) BackupOrigin { return backup.OriginIn(fs, dir) }
 
+// BackupDir is a locked backup directory. Its methods Add and Prune are the steps of
+// RemoteCheckpoint.Backup, for a caller that keeps a log between the generations.
+type BackupDir = backup.Dir
+
+// OpenBackupDir creates or opens a backup directory, and locks it in the name of holder. Of the
+// options, it uses BackupKeep.
+//
+// Only for Raft and the nodes of a cluster.
+func OpenBackupDir(dir, holder string, options *Options) (*BackupDir, error) {
+	opts, err := options.withDefaults()
+	if err != nil {
+		return nil, err
+	}
+	return backup.OpenDir(opts.FS, dir, holder, opts.BackupKeep)
+}
+
 // Describe makes the checkpoint durable, and returns its description for a RemoteCheckpoint.
 func (c *Checkpoint) Describe() ([]byte, error) {
 	if err := c.sync(); err != nil {

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/backup"
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
@@ -241,7 +242,7 @@ func TestBackupFitsAgainAfterTheDataHasShrunk(t *testing.T) {
 		c, err := s.Checkpoint()
 		must(t, err)
 		defer c.Release()
-		_, err = backup.Make(t.Context(), fs, "backup", &backup.Source{StoreID: s.files.storeID(), Meta: c.meta, Files: filesOf(c)})
+		_, err = backup.Make(t.Context(), fs, "backup", &backup.Source{StoreID: s.files.storeID(), Meta: c.meta, Files: filesOf(c)}, 0, time.Now())
 		return err
 	}
 	if err := backUp(); !disk.IsNoSpace(err) {

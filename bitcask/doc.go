@@ -48,7 +48,7 @@
 //	00000007.hint  the keys of a sealed segment, for a faster Open; can be made again
 //	RESERVE        zeros: room for a merge on a full disk; may be missing
 //	RESERVE-LOG    zeros: room for deletes and elections on a full disk; may be missing
-//	incoming-*     a checkpoint being received, or a backup being made
+//	incoming-*     a checkpoint being received
 //
 // Segment ids are never used twice. The package comment of internal/disk describes the formats.
 //
@@ -71,8 +71,10 @@
 // opened it, the reader starts again with the newer manifest. Each frame header has a CRC of its
 // own, so readers can find the frames behind a damaged one.
 //
-// A backup has the same files as a store, and its manifest has a saved checkpoint named "backup".
-// The manifest is replaced last, so an interrupted backup leaves the previous one valid.
+// Each Backup adds a generation to its directory. A generation has the same files as a store, and
+// its manifest has a saved checkpoint named "backup". It gets its name last, so an interrupted backup
+// adds none. Given a backup directory, Verify checks all generations, and the other functions read
+// the newest.
 //
 // # Goroutines
 //

@@ -18,6 +18,7 @@ func TestGoDocShowsTheFieldsOfEachType(t *testing.T) {
 		"BackupReport": BackupReport{}, "RemoteCheckpoint": RemoteCheckpoint{}, "BackupOrigin": BackupOrigin{}, "LostKey": LostKey{},
 		"CorruptError": CorruptError{}, "Damage": Damage{}, "VerifyReport": VerifyReport{}, "DumpRecord": DumpRecord{},
 		"SalvageReport": SalvageReport{}, "Kind": struct{}{},
+		"BackupHistory": BackupHistory{}, "BackupGeneration": BackupGeneration{}, "BackupDir": BackupDir{},
 	}
 	names, err := filepath.Glob("*.go")
 	must(t, err)

@@ -78,7 +78,7 @@ func TestNewDirectoryOutlivesAFailedSyncOfItsName(t *testing.T) {
 	must(t, err)
 	must(t, s.Close())
 	for _, dir := range []string{"stores/new", "backups/new"} {
-		s, err := Open(dir, tinyOptions(mem.CrashClone(nil)))
+		s, err := OpenReadOnly(dir, tinyOptions(mem.CrashClone(nil)))
 		must(t, err)
 		if got, err := s.Get([]byte("k")); string(got) != "v" {
 			t.Errorf("after a power cut, %s has %q: %v", dir, got, err)

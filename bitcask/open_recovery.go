@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 
+	"github.com/raftcask/raftcask/bitcask/internal/backup"
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
@@ -54,6 +56,11 @@ func (s *Store) create() error {
 	names, err := vfs.Contents(s.fs, s.path)
 	if err != nil {
 		return err
+	}
+	if slices.Contains(names, backup.MarkerName) {
+		if h, _ := backup.ReadHistory(s.fs, s.path); h != nil { // otherwise the file is somebody else's
+			return fmt.Errorf("%w: it holds backups, from which Restore makes a store", ErrNotEmpty)
+		}
 	}
 	for _, name := range names {
 		if !strings.HasSuffix(name, ".seg") {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/internal/repair"
 
+	"github.com/raftcask/raftcask/bitcask/internal/backup"
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
@@ -28,10 +29,12 @@ func OpenReadOnly(dir string, options *Options) (s *Store, err error) {
 		return nil, err
 	}
 	opts.FS = disk.ReadOnly(opts.FS)
-	err = disk.UntilStable(func() error {
-		s, err = openView(options.anchor(dir), opts)
-		return err
-	})
+	if dir, err = backup.Newest(opts.FS, dir); err == nil {
+		err = disk.UntilStable(func() error {
+			s, err = openView(options.anchor(dir), opts)
+			return err
+		})
+	}
 	if err != nil {
 		return nil, fmt.Errorf("bitcask: open %s to read: %w", dir, err)
 	}
@@ -96,7 +99,7 @@ func Verify(ctx context.Context, dir string, options *Options) (VerifyReport, er
 	if err != nil {
 		return VerifyReport{}, err
 	}
-	report, err := repair.Verify(ctx, opts.FS, dir)
+	report, err := backup.Verify(ctx, opts.FS, dir)
 	if err != nil {
 		err = fmt.Errorf("bitcask: verify %s: %w", dir, err)
 	}
@@ -126,6 +129,9 @@ func Dump(ctx context.Context, dir string, options *Options, fn func(*DumpRecord
 	if err != nil {
 		return err
 	}
+	if dir, err = backup.Newest(opts.FS, dir); err != nil {
+		return fmt.Errorf("bitcask: dump %s: %w", dir, err)
+	}
 	return repair.Dump(ctx, opts.FS, dir, fn)
 }
 
@@ -154,6 +160,9 @@ func Salvage(ctx context.Context, src, dst string, options *Options) (SalvageRep
 	}
 	if err := disk.CheckEmpty(opts.FS, dst); err != nil {
 		return SalvageReport{}, fmt.Errorf("bitcask: salvage into %s: %w", dst, err)
+	}
+	if src, err = backup.Newest(opts.FS, src); err != nil {
+		return SalvageReport{}, fmt.Errorf("bitcask: salvage %s: %w", src, err)
 	}
 	sv := repair.NewSalvager(ctx, opts.FS, src, opts.Replicated)
 	defer sv.Close()

@@ -218,9 +218,18 @@ func copyStore(ctx context.Context, fs vfs.FS, from, to string) error {
 			"if you have the node's whole data directory, use \"raftcask recover DIR\"; otherwise copy the store first: \"raftcask cask salvage\" keeps the values that these entries set, \"raftcask cask backup\" leaves the entries out",
 			ErrRefused, from, index, beyond)
 	} else {
-		_, err = s.Backup(ctx, to)
+		err = copyApplied(ctx, s, to)
 	}
 	return errors.Join(err, s.Close())
+}
+
+func copyApplied(ctx context.Context, s *bitcask.Store, to string) error {
+	c, err := s.Checkpoint()
+	if err != nil {
+		return err
+	}
+	defer c.Release()
+	return c.CopyTo(ctx, to)
 }
 
 // beginWithSnapshot creates a snapshot of the applied data, with this node as the only member, and

@@ -74,7 +74,7 @@ func TestSecondRestoreGivesNoRevisionAgain(t *testing.T) {
 // again.
 func TestRestoreThatFailsLeavesNothing(t *testing.T) {
 	damaged := clustertest.Backup(t, true)
-	segments, err := filepath.Glob(filepath.Join(damaged, "*.seg"))
+	segments, err := filepath.Glob(filepath.Join(damaged, "base-*", "*.seg"))
 	if err != nil || len(segments) == 0 {
 		t.Fatal(segments, err)
 	}

@@ -1,5 +1,5 @@
 # Made from deploy/helm/raftcask by "make manifests". docs/kubernetes.md says how to use it.
-# Brings the backup in the directory raftcask of the claim's volume up to date.
+# Adds a generation to the directory raftcask of the claim's volume.
 apiVersion: batch/v1
 kind: CronJob
 metadata:

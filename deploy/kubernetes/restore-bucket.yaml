@@ -37,11 +37,10 @@ spec:
           imagePullPolicy: IfNotPresent
           args:
             - restore
-            - s3://backups/prod
+            - s3://backups/prod # or the folder of one cluster: s3://backups/prod/CLUSTER-ID
             - /data/raftcask
             - --id=raftcask-0
             - --identity=/etc/raftcask-identity/key.txt # remove this line if the backup is not encrypted
-            - --latest-cluster
             # - --until=2026-03-14T09:26:00Z
           envFrom:
             - secretRef:

@@ -14,6 +14,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -230,9 +231,12 @@ func TestBucketRestoresEachMomentAfterKillsOfTheBackupAndTheStore(t *testing.T) 
 
 	// The restored cluster goes on with the same address, and the old moments stay.
 	restored.Ask("SET", "new", "cluster")
-	b.MustSay(0, "backed up", "backup", inBucket, "--addr", restored.Resp, "--encrypt-to", b.public)
+	old := inBucket + "/" + filepath.Base(filepath.Dir(b.Objects("prod/*/base-*")[0]))
+	again := []string{"backup", inBucket, "--addr", restored.Resp, "--encrypt-to", b.public}
+	owner := regexp.MustCompile(`--owner ([\w-]+)`).FindStringSubmatch(b.MustSay(0, "back up once with --owner", again...))[1]
+	b.MustSay(0, "backed up", append(again, "--owner", owner)...)
 	b.MustSay(0, fmt.Sprintf("holds %d keys", len(last)+1), "restore", inBucket, filepath.Join(b.c.Dir, "new"), "--identity", b.secret)
-	b.MustSay(0, "brought back 1 key", "restore", inBucket, "--identity", b.secret, "--until", revision, "--key", "large7", "--addr", restored.Resp)
+	b.MustSay(0, "brought back 1 key", "restore", old, "--identity", b.secret, "--until", revision, "--key", "large7", "--addr", restored.Resp)
 	if restored.Ask("GET", "large7") != then["large7"] {
 		t.Error("the key has come back with another value")
 	}
@@ -454,7 +458,7 @@ func TestNewKeyAloneRestoresAClusterThatHasBeenIdle(t *testing.T) {
 	b.public, b.secret = b.newKey()
 	b.backUp()
 	b.MustSay(0, "holds 1 key", "restore", inBucket, filepath.Join(b.c.Dir, "latest"), "--identity", b.secret)
-	b.MustSay(0, "holds 1 key", "restore", inBucket, filepath.Join(b.c.Dir, "until"), "--identity", b.secret, "--until", time.Now().Add(time.Hour).Format(time.RFC3339))
+	b.MustSay(1, "leave --until out", "restore", inBucket, b.unused, "--identity", b.secret, "--until", time.Now().Add(time.Hour).Format(time.RFC3339))
 }
 
 func TestFolderOfAClusterTakesNoBackupInTheClear(t *testing.T) {
@@ -560,7 +564,7 @@ func TestStagingNeverTakesOverTheBackupsOfProduction(t *testing.T) {
 	staging := b.restore()
 	staging.Ask("MSET", "owner", "staging", "test", "data")
 	ofStaging := []string{"backup", inBucket, "--addr", staging.Resp, "--encrypt-to", b.public, "--keep", "1ms", "--owner", id}
-	b.MustSay(0, "if this one is only a copy", ofStaging...)
+	b.MustSay(0, "if it is only a copy", ofStaging...)
 	run := b.StartCLI(append(ofStaging, "--follow")...)
 	harness.Eventually(t, time.Minute, "staging has its lock", func() error {
 		if len(b.Objects("prod/*/log/*")) == 0 {
@@ -568,9 +572,9 @@ func TestStagingNeverTakesOverTheBackupsOfProduction(t *testing.T) {
 		}
 		return nil
 	})
-	b.MustSay(0, "in turns", b.backupArgs()...)
+	b.MustSay(0, "several clusters", b.backupArgs()...)
 	b.stop(run)
-	b.MustSay(0, "in turns", ofStaging...)
+	b.MustSay(0, "several clusters", ofStaging...)
 	b.MustSay(1, inBucket+"/"+id+" (an original cluster", "restore", inBucket, b.unused, "--identity", b.secret)
 
 	b.backUp("--owner", id)

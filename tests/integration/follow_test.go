@@ -90,7 +90,7 @@ func TestRestoreUndoesAFlushAfterTheBackupsNodeHasDied(t *testing.T) {
 	mustSay(t, 1, "ends before revision", "restore", dir, unused, "--until", "999999")
 	mustSay(t, 2, "neither a revision nor a time", "restore", dir, unused, "--until", "noon")
 	mustSay(t, 1, "another cluster", "backup", dir, "--follow", "--addr", end.Resp)
-	mustSay(t, 1, "made with --follow", "backup", dir, "--addr", rest[0].Resp)
+	mustSay(t, 1, "leave --until out", "restore", dir, unused, "--until", time.Now().Format(time.RFC3339Nano))
 	mustSay(t, 1, "directory of its own", "backup", c.Dir, "--follow", "--addr", rest[0].Resp)
 	if got := fmt.Sprint(rest[0].Ask("RAFTCASK", "BACKUP-LOG", "1", "0")); !strings.Contains(got, "begin with") {
 		t.Errorf("the log can be read without a line in the audit log: %.50q", got)

@@ -213,7 +213,11 @@ func TestBackupAndRestoreReportNoFalseSuccess(t *testing.T) {
 		}
 	}
 	check("raftcask backup gs://bucket/x", 2, "not a URL")
-	check("raftcask backup x.tar", 2, "raftcask backup - > x.tar")
+	check("raftcask backup x.tar.gz", 2, "ends with .tar")
+	check("raftcask backup x.tar.age", 2, "ends with .age if it has --encrypt-to")
+	check("raftcask backup x.tar --keep 1d", 2, "one moment")
+	check("raftcask backup dir --keep 0s", 2, "--keep")
+	check("raftcask backup list", 2, "raftcask inspect")
 	check("raftcask backup - | true", 1, "broken pipe")
 	check("touch file; raftcask backup - 1< file", 1, "incomplete")
 	check("raftcask backup - > /dev/null", 0, "does not count")
@@ -221,6 +225,10 @@ func TestBackupAndRestoreReportNoFalseSuccess(t *testing.T) {
 		t.Errorf("the last backup is at %v, and there was none", at)
 	}
 	check("raftcask backup - > a.tar; mkdir unpacked; tar -xf a.tar -C unpacked; raftcask restore unpacked whole", 0, "holds 2 keys")
+	check("cp a.tar before; raftcask backup a.tar", 1, "a.tar exists")
+	check("raftcask backup - >> a.tar", 1, "not empty")
+	check("raftcask backup before", 2, "is a file")
+	check("cmp a.tar before && raftcask backup b.tar && test ! -e *.part && raftcask restore b.tar from-file", 0, "holds 2 keys")
 	check("head -c 2000000 a.tar | raftcask restore - new/data", 1, "truncated")
 	check("tr v w < a.tar | raftcask restore - new/data", 1, "corrupt")
 	check("gzip -k a.tar; raftcask restore a.tar.gz unzipped", 0, "holds 2 keys")
@@ -238,7 +246,7 @@ func TestBackupOfAMixedClusterOpensUnderRelease02(t *testing.T) {
 	backUp(t, dir, c.AddrList())
 	old := harness.Release(t, "0.2")
 	changeProgram(t, c, n, old)
-	if o := bash(t, c, old+" recover --backup backup by-old"); o.Code != 0 {
+	if o := bash(t, c, old+" recover --backup backup/base-* by-old"); o.Code != 0 {
 		t.Errorf("the last release refuses the backup: %v", o)
 	}
 	c.MustHave("k", 20, startRestored(t, c, dir, "r1", old))

@@ -327,7 +327,7 @@ func TestChartBacksUpToABucketAndRestoresFromIt(t *testing.T) {
 
 	o = installIn(t, namespace{}, "raftcask", bucketValues+"}\nrestore: {name: first, identitySecretName: key, until: 2026-03-14 10:26}")
 	restore := o.hooks[0].Spec.Template.Spec
-	check(restore, "restore", "s3://backups/prod", restore.Containers[0].Args[2], "--id=raftcask-0", "--until=2026-03-14 10:26", "--latest-cluster", "--identity=/etc/raftcask-identity/key.txt")
+	check(restore, "restore", "s3://backups/prod", restore.Containers[0].Args[2], "--id=raftcask-0", "--until=2026-03-14 10:26", "--identity=/etc/raftcask-identity/key.txt")
 	if o.claim.Name != o.nodes.Spec.VolumeClaimTemplates[0].Name+"-"+o.nodes.Name+"-0" {
 		t.Errorf("the first node does not get the claim %+v", o.claim.ObjectMeta)
 	}

@@ -27,7 +27,7 @@ func TestArgumentsOfOneRestoreNeverGovernAnother(t *testing.T) {
 	}
 	for restore, want := range map[string]string{
 		"name: second":                              "",
-		"name: second, until: '9'":                  "--until=9 --latest-cluster",
+		"name: second, until: '9'":                  "--until=9",
 		"name: second, until: '8', confirm: second": "--until=8",
 	} {
 		args := restorePod(t, installIn(t, running(3, first), "raftcask", fmt.Sprintf(values, restore))).Containers[0].Args
@@ -49,6 +49,11 @@ func restorePod(t *testing.T, o *objects) core.PodSpec {
 	}
 	t.Fatal("nothing is restored")
 	return core.PodSpec{}
+}
+
+func TestBackupToAClaimTakesItsRetention(t *testing.T) {
+	o := install(t, "raftcask", "{backup: {claimName: copies, keep: 30d}}")
+	wantText(t, strings.Join(o.backup.Spec.JobTemplate.Spec.Template.Spec.Containers[0].Args, " "), "--keep=30d")
 }
 
 func TestBackupAndRestoreCanTrustAPrivateAuthority(t *testing.T) {

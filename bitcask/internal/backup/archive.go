@@ -33,10 +33,7 @@ const (
 func writeArchive(ctx context.Context, w io.Writer, source *Source) (Report, error) {
 	meta := source.Meta
 	meta.Name = backupName
-	active := disk.SegmentMeta{ID: 1, UID: disk.NewUID()}
-	if n := len(meta.Segments); n > 0 {
-		active.ID = meta.Segments[n-1].ID + 1
-	}
+	active := disk.SegmentMeta{ID: idAfter(meta.Segments), UID: disk.NewUID()}
 	m := manifestOf(source.StoreID, meta, active.ID, active.UID)
 	m.Checkpoints = []disk.Checkpoint{meta}
 	manifest, err := disk.EncodeManifest(m)

@@ -1,19 +1,30 @@
 // Package backup copies the files of a checkpoint into a directory, and makes a store from such a
 // copy.
 //
-// A backup looks like a store: segments, and a MANIFEST that names them. So Verify, Dump, Salvage
-// and OpenReadOnly also work on a backup. A saved checkpoint with the name backupName marks the
-// manifest as that of a backup.
+// Each backup adds a generation to a backup directory (dir.go), and changes no earlier one:
 //
-// Make first copies new segments into a staging directory, and replaces the manifest last. If Make
-// is interrupted, the next call uses the undamaged copies.
+//	HISTORY              the format, and the cluster or store that the backups are of
+//	KEEP                 the retention, if one was ever given
+//	base-INDEX-TIME/     a generation
+//	log-*                the log of a continuous backup, which this package only lists
+//	new/, old/           a generation that is being made, and one that is being removed
+//
+// A generation looks like a store: segments, and a MANIFEST that names them. So Verify, Dump,
+// Salvage and OpenReadOnly also work on it. A saved checkpoint with the name backupName marks the
+// manifest as that of a backup. If a backup is interrupted, the next one uses the undamaged copies
+// in new/.
+//
+// Generations share segments by hard links. A segment that has grown is shared too: the new frames
+// are appended to the file, and each manifest says how much of it counts. Otherwise each run would
+// store the active segment again. A file is shared only after all of it has been checked, so damage
+// does not pass into a new generation. Without hard links, each generation has its own copies.
 //
 // The checkpoint may be in another process (remote.go), and the backup may be one stream
 // (archive.go).
 package backup
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,6 +50,12 @@ type Report struct {
 	Bytes          int64  `json:"bytes"`           // size of all segments in the backup
 	CopiedSegments int    `json:"copied_segments"` // segments that the backup did not have yet
 	CopiedBytes    int64  `json:"copied_bytes"`
+	// Generation is the name of the new directory in a backup directory.
+	Generation string `json:"generation,omitempty"`
+	// SharedBytes take no room, because the generation before has them in the same files.
+	SharedBytes int64 `json:"shared_bytes,omitempty"`
+	// DamagedSegments were copied again, because they are damaged in the generation before.
+	DamagedSegments int `json:"damaged_segments,omitempty"`
 }
 
 // Source is what a backup copies: the files of a checkpoint.
@@ -67,16 +84,14 @@ func (s *Source) progress() func(done int64) {
 	}
 }
 
-// Make creates a backup of source in dst, or updates the one that is there.
-func Make(ctx context.Context, fs vfs.FS, dst string, source *Source) (Report, error) {
-	b := &backup{ctx: ctx, fs: fs, dst: dst, staging: filepath.Join(dst, disk.BackupStaging), source: source, nextID: 1}
-	err := b.run()
-	return b.report, err
-}
-
-// Restore creates a store in dst from the backup in src. The new store gets an id of its own. With
-// the id of the old store, a backup of the new store could replace a backup of the old one.
+// Restore creates a store in dst from the backup in src, or from its newest generation. The new
+// store gets an id of its own. With the id of the old store, its backups could pass for those of the
+// old one.
 func Restore(ctx context.Context, fs vfs.FS, src, dst string) (Report, error) {
+	src, err := Newest(fs, src)
+	if err != nil {
+		return Report{}, err
+	}
 	source := &Source{Path: src, StoreID: disk.NewUID()}
 	set, err := disk.OpenWhole(disk.ReadOnly(fs), src, func(m *disk.Manifest) ([]disk.SegmentMeta, error) {
 		if m == nil {
@@ -97,213 +112,97 @@ func Restore(ctx context.Context, fs vfs.FS, src, dst string) (Report, error) {
 	return restore(ctx, fs, source, dst, set.Manifest.NextID)
 }
 
-func restore(ctx context.Context, fs vfs.FS, source *Source, dst string, nextID uint32) (Report, error) {
+// Copy creates a store in dst that has the data of source, and an id of its own.
+func Copy(ctx context.Context, fs vfs.FS, source *Source, dst string) (Report, error) {
+	source.StoreID = disk.NewUID()
+	return restore(ctx, fs, source, dst, idAfter(source.Meta.Segments))
+}
+
+// restore needs no staging directory: until it is complete, dst has segments but no manifest, and
+// Open refuses that.
+func restore(ctx context.Context, fs vfs.FS, source *Source, dst string, activeID uint32) (_ Report, err error) {
 	if err := disk.CheckEmpty(fs, dst); err != nil {
 		return Report{}, err
 	}
-	// The copy needs no staging directory: until it is complete, dst has segments but no manifest,
-	// and Open refuses that.
-	b := &backup{ctx: ctx, fs: fs, dst: dst, staging: dst, source: source, nextID: nextID, restore: true}
-	err := b.run()
-	return b.report, err
+	if err := vfs.MakeDir(fs, dst); err != nil {
+		return Report{}, err
+	}
+	lock, err := fs.Lock(filepath.Join(dst, disk.LockName), "a copy of "+source.Path)
+	if errors.Is(err, vfs.ErrLocked) {
+		return Report{}, fmt.Errorf("%w: %w", disk.ErrLocked, err)
+	}
+	if err != nil {
+		return Report{}, err
+	}
+	defer func() { err = errors.Join(err, lock.Close()) }()
+	names, err := vfs.Contents(fs, dst) // another process may have been quicker
+	if err != nil {
+		return Report{}, err
+	}
+	if i := slices.IndexFunc(names, func(name string) bool { return name != disk.LockName }); i >= 0 {
+		return Report{}, fmt.Errorf("%w: it holds %s", disk.ErrNotEmpty, names[i])
+	}
+	b := &backup{ctx: ctx, fs: fs, dst: dst, source: source, restore: true, progress: source.progress()}
+	if err := b.run(activeID); err != nil {
+		return Report{}, err
+	}
+	return b.report, disk.SyncParents(fs, dst)
 }
 
-// backup is one call of Make or Restore.
+// idAfter returns an id above those of all segments, which are in the order of their ids.
+func idAfter(segments []disk.SegmentMeta) uint32 {
+	if len(segments) == 0 {
+		return 1
+	}
+	return segments[len(segments)-1].ID + 1
+}
+
+// backup makes one generation, or one store. The segments keep the ids that they have in the source.
 type backup struct {
 	ctx      context.Context
 	fs       vfs.FS
 	dst      string
-	staging  string
 	source   *Source
-	restore  bool           // dst becomes a store, with hints, and without a saved checkpoint
-	old      *disk.Manifest // the previous backup, nil if there is none
-	nextID   uint32
+	restore  bool     // dst becomes a store, with hints, and without a saved checkpoint
+	old      *earlier // nil if there is none
 	report   Report
 	progress func(done int64)
 	done     int64 // the last argument of progress
 }
 
-// run keeps the previous backup intact until the new one is complete.
-func (b *backup) run() (err error) {
-	b.progress = b.source.progress()
-	if err := vfs.MakeDir(b.fs, b.dst); err != nil {
+// makeGeneration fills dst, which may have what an interrupted backup has left.
+func (b *backup) makeGeneration() error {
+	if err := b.fs.MkdirAll(b.dst); err != nil {
 		return err
 	}
-	if err := b.readOld(); err != nil { // check first, because a directory that is not a backup must not get a lock file
+	if err := b.dropUseless(); err != nil {
 		return err
 	}
-	lock, err := b.fs.Lock(filepath.Join(b.dst, disk.LockName), "a copy of "+b.source.Path)
-	if errors.Is(err, vfs.ErrLocked) {
-		return fmt.Errorf("%w: %w", disk.ErrLocked, err)
-	}
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, lock.Close()) }()
-	if err := b.readOld(); err != nil {
-		return err
-	}
-	if b.old != nil {
-		continues, err := b.continues(backupIn(b.old))
-		if err != nil {
+	return b.run(idAfter(b.source.Meta.Segments))
+}
+
+// run copies the segments that dst lacks, checks all frames of every segment, and writes the
+// manifest.
+func (b *backup) run(activeID uint32) error {
+	for i, seg := range b.source.Files {
+		if err := b.ctx.Err(); err != nil {
+			return context.Cause(b.ctx)
+		}
+		meta := b.source.Meta.Segments[i]
+		if err := b.gather(seg, meta); err != nil {
 			return err
 		}
-		if !continues {
-			return fmt.Errorf("%w: it holds a backup with entries that the store no longer has, because the store was rolled back to an older state; back up into another directory", disk.ErrNotEmpty)
-		}
-		// If the last backup was killed, its manifest may not be durable. The next step removes the
-		// files that only the manifest before it names.
-		if err := disk.ConfirmManifest(b.fs, b.dst, b.old); err != nil {
+		b.report.Segments++
+		b.report.Bytes += meta.Size
+		b.advance(b.report.Bytes)
+	}
+	b.report.Index, b.report.Term = b.source.Meta.AppliedIndex, b.source.Meta.AppliedTerm
+	if b.source.Finish != nil {
+		if err := b.source.Finish(); err != nil {
 			return err
 		}
 	}
-	if _, err := disk.RemoveUnnamed(b.fs, b.dst, b.old, disk.BackupStaging); err != nil { // an interrupted backup may have left segments with ids that are needed now
-		return err
-	}
-	metas, err := b.gather()
-	if err == nil && b.source.Finish != nil {
-		err = b.source.Finish()
-	}
-	if err != nil {
-		return err
-	}
-	m, err := b.moveIn(metas)
-	if err != nil {
-		return err
-	}
-	if err := disk.WriteManifest(b.fs, b.dst, m); err != nil { // this replaces the previous backup
-		return err
-	}
-	if err := disk.SyncParents(b.fs, b.dst); err != nil {
-		return err
-	}
-	_, err = disk.RemoveUnnamed(b.fs, b.dst, m, "")
-	return err
-}
-
-// readOld finds the existing backup, and refuses a directory with anything else in it.
-func (b *backup) readOld() error {
-	m, err := disk.ReadManifest(b.fs, b.dst)
-	if err != nil {
-		return err
-	}
-	if m == nil {
-		names, err := vfs.Contents(b.fs, b.dst)
-		if err != nil {
-			return err
-		}
-		if slices.Contains(names, disk.BackupStaging) {
-			return nil // the first backup was interrupted
-		}
-		for _, name := range names {
-			if name != disk.LockName {
-				return fmt.Errorf("%w, and holds no backup: there is %s", disk.ErrNotEmpty, name)
-			}
-		}
-		return nil
-	}
-	if backupIn(m) == nil {
-		return fmt.Errorf("%w: it holds a store, not a backup", disk.ErrNotEmpty)
-	}
-	had, has := originOf(backupIn(m)).Cluster, originOf(&b.source.Meta).Cluster
-	switch known := had != "" && has != ""; {
-	case known && had != has:
-		return fmt.Errorf("%w: it holds the backup of another cluster, %q (a restored cluster is a new one); back up into another directory", disk.ErrNotEmpty, had)
-	case !known && m.StoreID != b.source.StoreID:
-		return fmt.Errorf("%w: it holds the backup of another store, %s (this store may have been restored from that backup); back up into another directory", disk.ErrNotEmpty, m.StoreID)
-	}
-	if written, err := b.writtenSince(m); err != nil {
-		return err
-	} else if written {
-		return fmt.Errorf("%w: it holds a backup that was opened as a store and written to; those writes would be lost; back up into another directory", disk.ErrNotEmpty)
-	}
-	if c := backupIn(m); c.AppliedIndex > b.source.Meta.AppliedIndex {
-		return fmt.Errorf("the backup there is newer: it ends at index %d, the store at %d", c.AppliedIndex, b.source.Meta.AppliedIndex)
-	}
-	b.old, b.nextID = m, m.NextID
-	return nil
-}
-
-// continues reports whether the source has the last entry of the backup. It also returns true if
-// the source has already dropped that part of its log. It compares the data of the entries too: a
-// store that was rolled back to an older state can write another entry with the same index and
-// term.
-func (b *backup) continues(c *disk.Checkpoint) (bool, error) {
-	if o := originOf(&b.source.Meta); o.SkippedFrom < c.AppliedIndex && c.AppliedIndex < o.SkippedTo {
-		return false, nil
-	}
-	var own, copied *disk.Frame
-	for i, sm := range b.source.Meta.Segments {
-		if mayHold(&sm, c.AppliedIndex) {
-			if have := b.inOld(sm); have != nil && have.Last == c.AppliedIndex && b.isCopy(b.dst, *have, b.source.Files[i]) {
-				return true, nil // and the source's segment need not be read
-			}
-			own = entryIn(b.source.Files[i], c.AppliedIndex)
-		}
-	}
-	if own == nil {
-		return true, nil
-	}
-	for _, sm := range c.Segments {
-		if !mayHold(&sm, c.AppliedIndex) {
-			continue
-		}
-		seg, err := disk.OpenSegment(disk.ReadOnly(b.fs), b.dst, sm)
-		if vfs.IsOutOfDescriptors(err) {
-			return false, err
-		}
-		if err == nil {
-			copied = entryIn(seg, c.AppliedIndex)
-			_ = seg.File.Close() // the file was only read
-		}
-	}
-	if own.Term != c.AppliedTerm {
-		return false, nil
-	}
-	if copied == nil {
-		return true, nil
-	}
-	return bytes.Equal(copied.Data, own.Data) && bytes.Equal(copied.Ext, own.Ext), nil
-}
-
-func mayHold(sm *disk.SegmentMeta, index uint64) bool {
-	return sm.Kind == disk.LogSegment && sm.First <= index && index <= sm.Last
-}
-
-// entryIn returns an entry of a log segment, or nil if it cannot be read.
-func entryIn(seg *disk.Segment, index uint64) (found *disk.Frame) {
-	_ = seg.Scan(func(f *disk.Frame, _ *disk.Entry) error { // if Scan fails before it reaches the entry, found stays nil
-		if f.Index == index {
-			found = new(*f)
-			found.Data, found.Ext = bytes.Clone(f.Data), bytes.Clone(f.Ext)
-			return io.EOF // ends the scan
-		}
-		return nil
-	})
-	return found
-}
-
-// writtenSince reports whether somebody has opened the backup as a store and written to it.
-func (b *backup) writtenSince(m *disk.Manifest) (bool, error) {
-	made := backupIn(m).AppliedIndex
-	if m.AppliedIndex > made || slices.ContainsFunc(m.Segments, func(sm disk.SegmentMeta) bool { return sm.Last > made }) {
-		return true, nil
-	}
-	// If the writer was killed, the manifest may not mention the last entries. So also check that
-	// the active segment is empty, as it is in a backup.
-	f, err := b.fs.OpenRead(disk.SegmentName(b.dst, m.Active))
-	if errors.Is(err, iofs.ErrNotExist) {
-		return false, nil
-	}
-	if err != nil {
-		return false, err
-	}
-	var first [disk.FrameHeaderBytes]byte
-	_, err = f.ReadAt(first[:], disk.SegmentHeaderBytes)
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
-	return first != [disk.FrameHeaderBytes]byte{}, errors.Join(err, f.Close())
+	return b.writeManifest(activeID)
 }
 
 // backupIn returns the checkpoint that marks m as the manifest of a backup, nil if there is none.
@@ -315,108 +214,161 @@ func backupIn(m *disk.Manifest) *disk.Checkpoint {
 	return &m.Checkpoints[i]
 }
 
-// gathered is a segment of the new backup. It is either in place already or in the staging
-// directory, under its id in the source.
-type gathered struct {
-	meta   disk.SegmentMeta
-	staged string // path; "" if the segment is in place
-}
-
-// gather copies the segments that the backup lacks, and checks all frames of every segment.
-func (b *backup) gather() ([]gathered, error) {
-	if err := b.fs.MkdirAll(b.staging); err != nil {
-		return nil, err
-	}
-	if err := disk.SyncDir(b.fs, b.dst); err != nil { // if the backup is interrupted, readOld must find the staging directory
-		return nil, err
-	}
-	if err := b.dropUseless(); err != nil {
-		return nil, err
-	}
-	var list []gathered
-	for i, seg := range b.source.Files {
-		if err := b.ctx.Err(); err != nil {
-			return nil, context.Cause(b.ctx)
-		}
-		meta := b.source.Meta.Segments[i]
-		g, err := b.gatherOne(seg, meta)
-		if err != nil {
-			return nil, err
-		}
-		b.report.Segments++
-		b.report.Bytes += meta.Size
-		b.advance(b.report.Bytes)
-		list = append(list, g)
-	}
-	b.report.Index, b.report.Term = b.source.Meta.AppliedIndex, b.source.Meta.AppliedTerm
-	return list, nil
-}
-
 func (b *backup) advance(done int64) {
 	b.done = done
 	b.progress(done)
 }
 
-// dropUseless removes the copies of an interrupted backup that this one cannot use. They may take
-// the room that it needs.
+// dropUseless removes the files of an interrupted backup that this one does not use. They may take
+// the room that it needs. Those of the generation before are linked again.
 func (b *backup) dropUseless() error {
-	if b.restore {
-		return nil
+	for _, name := range []string{disk.ManifestName, disk.LockName} {
+		if err := b.remove(filepath.Join(b.dst, name)); err != nil {
+			return err
+		}
 	}
 	useful := slices.DeleteFunc(slices.Clone(b.source.Meta.Segments), func(meta disk.SegmentMeta) bool {
-		seg, err := disk.OpenSegment(disk.ReadOnly(b.fs), b.staging, meta)
+		seg, err := disk.OpenSegment(disk.ReadOnly(b.fs), b.dst, meta)
 		if err == nil {
 			_ = seg.File.Close() // the file was only read
 		}
-		return err != nil
+		return err != nil || b.inOld(meta) != nil
 	})
-	_, err := disk.RemoveUnnamed(b.fs, b.staging, &disk.Manifest{Segments: useful}, "")
+	_, err := disk.RemoveUnnamed(b.fs, b.dst, &disk.Manifest{Segments: useful}, "")
 	return err
 }
 
-func (b *backup) gatherOne(seg *disk.Segment, meta disk.SegmentMeta) (gathered, error) {
+func (b *backup) remove(name string) error {
+	if err := b.fs.Remove(name); !errors.Is(err, iofs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// gather gives dst one segment.
+func (b *backup) gather(seg *disk.Segment, meta disk.SegmentMeta) error {
+	name := disk.SegmentName(b.dst, meta.ID)
+	if !b.restore && b.compare(b.dst, meta, seg) == nil {
+		return b.confirmCopy(name, meta)
+	}
+	if err := b.remove(name); err != nil {
+		return err
+	}
 	have := b.inOld(meta)
-	if have != nil && !b.isCopy(b.dst, *have, seg) {
-		have = nil
+	if have != nil {
+		if err := b.compare(b.old.dir, *have, seg); err != nil {
+			have = nil
+			if errors.Is(err, disk.ErrCorrupt) {
+				b.report.DamagedSegments++
+			}
+		}
 	}
-	if have != nil && have.Size == meta.Size {
-		have.First, have.Last = meta.First, meta.Last
-		return gathered{meta: *have}, nil
+	var start int64 // of what comes from the source
+	if have != nil {
+		start = have.Size
 	}
-	staged := disk.SegmentName(b.staging, meta.ID)
-	if b.isCopy(b.staging, meta, seg) {
-		return gathered{meta: meta, staged: staged}, b.confirmCopy(staged, meta)
-	}
-	if err := b.fs.Remove(staged); err != nil && !errors.Is(err, iofs.ErrNotExist) {
-		return gathered{}, err
-	}
-	copied, err := b.copySegment(staged, seg, meta.Size, have)
+	file, shared, err := b.begin(name, have, meta.Size)
 	if err != nil {
-		return gathered{}, fmt.Errorf("copy %s: %w", seg.Name, err)
+		return fmt.Errorf("copy %s: %w", seg.Name, err)
+	}
+	if shared {
+		b.report.SharedBytes += start
+	}
+	if file == nil {
+		return nil
+	}
+	if err := errors.Join(b.fill(file, name, seg, start, meta.Size), file.Close()); err != nil {
+		return fmt.Errorf("copy %s: %w", seg.Name, err)
 	}
 	if err := b.finishSegment(meta); err != nil {
 		if b.source.once {
-			return gathered{}, fmt.Errorf("%s in %s: %w", seg.Name, b.source.Path, err)
+			return fmt.Errorf("%s in %s: %w", seg.Name, b.source.Path, err)
 		}
 		// If the copy is damaged because the source is, report the damage in the source.
-		if damage := firstDamage(seg, meta.Size); damage != nil {
-			return gathered{}, damage
+		return cmp.Or(firstDamage(seg, meta.Size), err)
+	}
+	if start < meta.Size {
+		b.report.CopiedSegments++
+		b.report.CopiedBytes += meta.Size - start
+	}
+	return nil
+}
+
+// begin creates the file for a segment of size bytes, with the start that the generation before has.
+// It returns no file if a link has all that is needed.
+func (b *backup) begin(name string, have *disk.SegmentMeta, size int64) (_ vfs.File, shared bool, _ error) {
+	if have == nil {
+		file, err := b.fs.Create(name)
+		return file, false, err
+	}
+	from := disk.SegmentName(b.old.dir, have.ID)
+	if err := vfs.Link(b.fs, from, name); err == nil {
+		if have.Size == size {
+			return nil, true, nil
 		}
-		return gathered{}, err
+		if file := b.openAtEnd(name, have.Size); file != nil {
+			return file, true, nil
+		}
 	}
-	b.report.CopiedSegments++
-	b.report.CopiedBytes += copied
-	if b.restore {
-		staged = ""
+	if err := b.remove(name); err != nil {
+		return nil, false, err
 	}
-	return gathered{meta: meta, staged: staged}, nil
+	src, err := b.fs.OpenRead(from)
+	if err != nil {
+		return nil, false, err
+	}
+	defer func() { _ = src.Close() }() // the file was only read
+	file, err := b.fs.Create(name)
+	if err != nil {
+		return nil, false, err
+	}
+	if err := copyRange(&disk.WriteOut{File: file}, src, 0, have.Size, b.step); err != nil {
+		return nil, false, errors.Join(err, file.Close())
+	}
+	return file, false, nil
+}
+
+// openAtEnd opens a shared file for appending, or returns nil. The file must end at the offset end:
+// further bytes may be those of an interrupted backup, but also those of another generation.
+func (b *backup) openAtEnd(name string, end int64) vfs.File {
+	file, err := b.fs.Open(name)
+	if err != nil {
+		return nil // it may be write-protected
+	}
+	if size, err := file.Size(); err != nil || size != end {
+		_ = file.Close() // nothing was written
+		return nil
+	}
+	return file
+}
+
+// fill writes a part of src to the same offsets in file. It syncs the file but not its name.
+func (b *backup) fill(file vfs.File, name string, src io.ReaderAt, from, to int64) error {
+	out := &disk.WriteOut{File: file} // one large sync would hold up a node on the same disk
+	if err := copyRange(out, src, from, to, b.step); err != nil {
+		return err
+	}
+	return syncCopy(file, name)
+}
+
+// step reports that the present segment is copied up to an offset.
+func (b *backup) step(offset int64) error {
+	b.advance(b.report.Bytes + offset)
+	return context.Cause(b.ctx)
+}
+
+func syncCopy(file vfs.File, name string) error {
+	if err := file.Sync(); err != nil {
+		return &disk.SyncError{Err: fmt.Errorf("sync %s: %w", name, err)}
+	}
+	return nil
 }
 
 // finishSegment reads all frames of a new copy, and makes a hint if the copy will be part of a
 // store.
 func (b *backup) finishSegment(meta disk.SegmentMeta) error {
 	if !b.restore {
-		_, _, err := b.checkCopy(b.staging, meta)
+		_, _, err := b.checkCopy(b.dst, meta)
 		return err
 	}
 	seg, err := disk.OpenSegment(b.fs, b.dst, meta)
@@ -427,12 +379,12 @@ func (b *backup) finishSegment(meta disk.SegmentMeta) error {
 	return disk.WriteHint(b.fs, b.dst, seg, nil)
 }
 
-// inOld finds the segment in the previous backup. It may have been shorter then.
+// inOld finds the segment in the generation before. It may have been shorter then.
 func (b *backup) inOld(meta disk.SegmentMeta) *disk.SegmentMeta {
 	if b.old == nil {
 		return nil
 	}
-	for _, have := range backupIn(b.old).Segments {
+	for _, have := range b.old.Segments {
 		if have.UID == meta.UID && have.Size <= meta.Size {
 			return &have
 		}
@@ -440,45 +392,45 @@ func (b *backup) inOld(meta disk.SegmentMeta) *disk.SegmentMeta {
 	return nil
 }
 
-// isCopy reports whether a file is an undamaged copy of the start of seg. It reads the whole copy,
-// but compares only the CRC of the last frame with the source, because that CRC depends on all
-// earlier frames.
-func (b *backup) isCopy(dir string, meta disk.SegmentMeta, seg *disk.Segment) bool {
+var errDiffers = errors.New("the copy differs from the source")
+
+// compare returns nil if a file begins with an undamaged copy of the start of seg, and ErrCorrupt if
+// the file is damaged. It reads the whole copy, but compares only the CRC of the last frame with the
+// source, because that CRC depends on all earlier frames.
+func (b *backup) compare(dir string, meta disk.SegmentMeta, seg *disk.Segment) error {
 	last, seed, err := b.checkCopy(dir, meta)
-	if err != nil || seed != seg.Seed {
-		return false
-	}
-	if last.Offset == 0 {
-		return true // there are no frames
+	switch {
+	case err != nil:
+		return err
+	case seed != seg.Seed:
+		return errDiffers
+	case last.Offset == 0:
+		return nil // there are no frames
 	}
 	var header [disk.FrameHeaderBytes]byte
 	if _, err := seg.ReadAt(header[:], last.Offset); err != nil {
-		return false
+		return errDiffers
 	}
-	h, err := disk.ParseFrameHeader(header[:], seg.Seed, last.Offset)
-	return err == nil && h.CRC == last.CRC
+	if h, err := disk.ParseFrameHeader(header[:], seg.Seed, last.Offset); err != nil || h.CRC != last.CRC {
+		return errDiffers
+	}
+	return nil
 }
 
-// checkCopy reads all frames of a file that should be a complete segment of meta.Size bytes.
+// checkCopy reads all frames in the first meta.Size bytes of a file.
 func (b *backup) checkCopy(dir string, meta disk.SegmentMeta) (last disk.Frame, seed uint32, err error) {
 	seg, err := disk.OpenSegment(disk.ReadOnly(b.fs), dir, meta)
 	if err != nil {
 		return disk.Frame{}, 0, err
 	}
 	defer func() { _ = seg.File.Close() }() // the file was only read
-	size, err := seg.File.Size()
-	if err == nil && size != meta.Size {
-		err = &disk.CorruptError{File: seg.Name, Offset: meta.Size, Reason: fmt.Sprintf("the file has %d bytes", size)}
-	}
-	if err == nil {
-		err = seg.Scan(func(f *disk.Frame, _ *disk.Entry) error {
-			if f.Offset/copyBytes != last.Offset/copyBytes {
-				b.progress(b.done) // see Remote.Progress
-			}
-			last = *f
-			return nil
-		})
-	}
+	err = seg.Scan(func(f *disk.Frame, _ *disk.Entry) error {
+		if f.Offset/copyBytes != last.Offset/copyBytes {
+			b.progress(b.done) // see Remote.Progress
+		}
+		last = *f
+		return nil
+	})
 	return last, seg.Seed, err
 }
 
@@ -492,34 +444,26 @@ func firstDamage(seg *disk.Segment, size int64) error {
 	return err
 }
 
-// moveIn moves the new segments into the backup under new ids, and creates an empty active segment,
-// in which the log can continue after the checkpoint. It makes all names durable, and returns the
-// manifest to write.
-func (b *backup) moveIn(list []gathered) (*disk.Manifest, error) {
-	meta := b.source.Meta
-	meta.Name, meta.Segments = backupName, nil
-	for _, g := range list {
-		if g.staged != "" {
-			g.meta.ID = b.takeID()
-			if err := b.fs.Rename(g.staged, disk.SegmentName(b.dst, g.meta.ID)); err != nil {
-				return nil, err
-			}
-		}
-		meta.Segments = append(meta.Segments, g.meta)
-	}
-	slices.SortFunc(meta.Segments, func(a, b disk.SegmentMeta) int { return int(int64(a.ID) - int64(b.ID)) })
-	active, err := disk.CreateSegment(b.fs, b.dst, b.takeID(), disk.LogSegment, b.source.StoreID) // this also syncs the directory
+// writeManifest creates an empty active segment, in which the log can continue after the checkpoint,
+// and then the manifest. It makes all names durable.
+func (b *backup) writeManifest(activeID uint32) error {
+	active, err := disk.CreateSegment(b.fs, b.dst, activeID, disk.LogSegment, b.source.StoreID) // this also syncs the directory
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if err := active.File.Close(); err != nil {
-		return nil, err
+		return err
 	}
+	meta := b.source.Meta
+	meta.Name = backupName
 	m := manifestOf(b.source.StoreID, meta, active.ID, active.UID)
 	if !b.restore {
 		m.Checkpoints = []disk.Checkpoint{meta}
 	}
-	return m, m.Validate()
+	if err := m.Validate(); err != nil {
+		return err
+	}
+	return disk.WriteManifest(b.fs, b.dst, m)
 }
 
 // manifestOf describes a store that consists of a checkpoint and an empty active segment, which has
@@ -533,47 +477,10 @@ func manifestOf(store disk.UID, meta disk.Checkpoint, active uint32, uid disk.UI
 	}
 }
 
-func (b *backup) takeID() uint32 {
-	id := b.nextID
-	b.nextID++
-	return id
-}
-
-// copySegment writes the first size bytes of seg to a new file. It syncs the file but not its name.
-// If have is not nil, the start of the segment comes from that file of the previous backup. The
-// result is how many bytes came from seg.
-func (b *backup) copySegment(name string, seg *disk.Segment, size int64, have *disk.SegmentMeta) (copied int64, err error) {
-	file, err := b.fs.Create(name)
-	if err != nil {
-		return 0, err
-	}
-	defer func() { err = errors.Join(err, file.Close()) }()
-	out, from := &disk.WriteOut{File: file}, int64(0) // one large sync would hold up a node on the same disk
-	if have != nil {
-		start, err := b.fs.OpenRead(disk.SegmentName(b.dst, have.ID))
-		if err != nil {
-			return 0, err
-		}
-		if err := errors.Join(b.copyRange(out, start, 0, have.Size), start.Close()); err != nil {
-			return 0, err
-		}
-		from = have.Size
-	}
-	if err := b.copyRange(out, seg, from, size); err != nil {
-		return 0, err
-	}
-	if err := file.Sync(); err != nil {
-		return 0, &disk.SyncError{Err: fmt.Errorf("sync %s: %w", name, err)}
-	}
-	return size - from, nil
-}
-
-func (b *backup) copyRange(out *disk.WriteOut, src io.ReaderAt, from, to int64) error {
+// copyRange calls step with the offset that it has reached.
+func copyRange(out *disk.WriteOut, src io.ReaderAt, from, to int64, step func(int64) error) error {
 	buf := make([]byte, min(copyBytes, to-from))
 	for at := from; at < to; {
-		if b.ctx.Err() != nil {
-			return context.Cause(b.ctx)
-		}
 		p := buf[:min(int64(len(buf)), to-at)]
 		if n, err := src.ReadAt(p, at); n < len(p) {
 			return fmt.Errorf("copy from offset %d: %w", at, err)
@@ -585,7 +492,9 @@ func (b *backup) copyRange(out *disk.WriteOut, src io.ReaderAt, from, to int64) 
 		if err := out.UpTo(at); err != nil {
 			return err
 		}
-		b.advance(b.report.Bytes + at)
+		if err := step(at); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -599,11 +508,8 @@ func (b *backup) confirmCopy(name string, meta disk.SegmentMeta) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
-	if err := b.copyRange(&disk.WriteOut{File: file}, file, 0, meta.Size); err != nil {
+	if err := b.fill(file, name, file, 0, meta.Size); err != nil {
 		return err
-	}
-	if err := file.Sync(); err != nil {
-		return &disk.SyncError{Err: fmt.Errorf("sync %s: %w", name, err)}
 	}
 	return b.finishSegment(meta)
 }

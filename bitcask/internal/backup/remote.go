@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"path/filepath"
+	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
@@ -13,8 +15,8 @@ import (
 
 // Origin says where a backup of a replicated store came from. The backup records it.
 type Origin struct {
-	// Cluster is the same for all stores that have the same log. A backup of one of them may
-	// replace an older backup of another.
+	// Cluster is the same for all stores that have the same log. Their backups may share a
+	// directory.
 	Cluster string `json:"cluster_id"`
 	Addr    string `json:"addr"` // at which the store was reached
 	// The log has skipped the indexes between these two. A backup that ends there has entries that
@@ -31,8 +33,12 @@ func originOf(c *disk.Checkpoint) (o Origin) {
 	return o
 }
 
-// OriginIn returns the origin of the backup in dir, or the zero value if there is none.
+// OriginIn returns the origin of the backup in dir, or of its newest generation. It returns the zero
+// value if there is none.
 func OriginIn(fs vfs.FS, dir string) Origin {
+	if h, _ := ReadHistory(fs, dir); h != nil && len(h.Generations) > 0 {
+		dir = filepath.Join(dir, h.Generations[len(h.Generations)-1].Name())
+	}
 	m, err := disk.ReadManifest(fs, dir)
 	if err != nil || m == nil || backupIn(m) == nil {
 		return Origin{}
@@ -64,14 +70,14 @@ type Remote struct {
 	FS       vfs.FS // has the directory of Backup; nil: that of the machine
 }
 
-// Backup does for the checkpoint what Store.Backup does for a store. dst may also hold an older
-// backup of another store of the same cluster.
+// Backup does for the checkpoint what Store.Backup does for a store. dst may also hold older
+// backups of another store of the same cluster.
 func (r *Remote) Backup(ctx context.Context, dst string) (Report, error) {
 	source, err := r.open()
 	if err != nil {
 		return Report{}, err
 	}
-	return Make(ctx, vfs.OrOS(r.FS), dst, source)
+	return Make(ctx, vfs.OrOS(r.FS), dst, source, 0, time.Now())
 }
 
 // Archive writes a backup of the checkpoint to w, as a tar archive. It checks every frame on the

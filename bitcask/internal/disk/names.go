@@ -15,7 +15,7 @@ import (
 // Operators keep files of their own beside those of a store, such as a copy of a segment before a
 // repair. So the engine removes a file only if it could have made exactly that name.
 
-// BackupStaging is the directory in a backup that receives the new segments.
+// BackupStaging is the directory in which a single backup becomes a generation.
 const BackupStaging = StagingPrefix + "backup"
 
 // SegmentID returns the id in the base name of a segment. It returns false for any other name.

@@ -23,8 +23,9 @@ type VerifyReport struct {
 	Damage         []disk.Damage `json:"damage"`
 }
 
-// Verify checks everything that the manifest in dir names.
-func Verify(ctx context.Context, fs vfs.FS, dir string) (VerifyReport, error) {
+// Verify checks everything that the manifest in dir names. It leaves out the segments for which
+// known returns true. known may be nil.
+func Verify(ctx context.Context, fs vfs.FS, dir string, known func(*disk.Segment) bool) (VerifyReport, error) {
 	var report VerifyReport
 	fs = disk.ReadOnly(fs)
 	set, err := disk.OpenFiles(fs, dir, disk.AllFiles)
@@ -38,6 +39,9 @@ func Verify(ctx context.Context, fs vfs.FS, dir string) (VerifyReport, error) {
 	defer func() { set.Close() }()
 	report.Damage = append([]disk.Damage{}, set.Damage...) // in JSON this must not be null
 	for _, seg := range set.Segments {
+		if known != nil && known(seg) {
+			continue
+		}
 		v := &verifier{ctx: ctx, fs: fs, dir: dir, set: set, report: &report}
 		if err := v.verify(seg); err != nil {
 			return report, err

@@ -1,8 +1,8 @@
 // Package backup has the subcommands backup, inspect and restore.
 //
-//	raftcask backup /backups/prod --addr host1:7379     a directory; the next run copies what is new
+//	raftcask backup /backups/prod --addr host1:7379     a directory; each run adds a generation
 //	raftcask backup s3://backups/prod --encrypt-to age1…
-//	raftcask backup - | gzip > prod.tar.gz              one archive
+//	raftcask backup prod.tar                            one archive; - is standard output
 //	raftcask restore /backups/prod /var/lib/raftcask --id n1
 //
 // The node holds a checkpoint and serves its bytes (internal/server/admin/backups). The engine
@@ -13,9 +13,9 @@
 // which restore replays it (replay.go). inspect.go shows what a backup holds, and keys.go brings
 // keys back into a running cluster.
 //
-// A bucket always holds a continuous backup, with or without a log. It is a second destination for
-// the same follower (destination.go), and is read as a directory (mount.go). Package bucket has its
-// format, s3 its requests, and seal the encryption.
+// A directory (directory.go) and a bucket (destination.go) always hold a continuous backup, with or
+// without a log. A bucket is read as a directory (mount.go). Package bucket has its format, s3 its
+// requests, and seal the encryption.
 package backup
 
 import (
@@ -26,7 +26,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"runtime/debug"
 	"slices"
@@ -65,29 +64,29 @@ func New() *cobra.Command {
 		Long: `Back up a running cluster, through any node. The backup has every write that was
 acknowledged before the command began, and every checksum in it is verified.
 
-DEST is a directory. If it holds an older backup of the cluster, only what is new is
-copied, and the older backup stays intact until the new one is complete. The node that
-served the last run is tried first, because a backup from another node copies
-everything again.
+DEST is a directory, or s3://BUCKET/PREFIX. Each run adds a generation, and copies only
+what is new. After a successful run, the generations that --keep does not need are
+removed. The node that served the last run is tried first, because a backup from
+another node copies everything again.
 
-DEST may be s3://BUCKET/PREFIX. A bucket holds every backup within the --keep period,
-and only new data is uploaded. A restored cluster may back up to the same prefix. If
-two clusters keep backing up to one prefix, both backups warn, and a restore refuses
-the prefix until one cluster claims it with --owner.
+A directory takes the backups of one cluster. A restored cluster may back up to the
+same prefix of a bucket. A restore then refuses the prefix until one cluster claims it
+with --owner.
 
-With - as DEST, a tar archive goes to standard output, and the result to standard
-error. "raftcask restore" accepts all three forms. With --encrypt-to, a bucket or an
-archive can be read only with the private key.
+If DEST ends with .tar, it is a new file with one archive; with --encrypt-to, it ends
+with .age. With - as DEST, the archive goes to standard output, and the result to
+standard error. "raftcask restore" accepts all these forms. With --encrypt-to, a bucket
+or an archive can be read only with the private key.
 
 While clients write to the cluster, the backup is throttled, so that it hardly slows
 them. --full-speed turns throttling off.
 
 With --follow, the command runs until it is interrupted, and copies every write as it
 happens. "raftcask restore --until" can then restore any moment. DEST must be a
-bucket, or a directory of its own; the next run with --follow resumes there.` + bucketHelp,
+directory or a bucket; the next run with --follow resumes there.` + bucketHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if slices.Contains([]string{"list", "ls", "show", "info", "status", "verify", "inspect", "restore"}, args[0]) {
-				cli.Say(cmd.ErrOrStderr(), `this makes a backup in the directory %q; "raftcask inspect BACKUP" shows what one holds`, args[0])
+				return cli.Usagef(`backup: %q is no subcommand: "raftcask inspect BACKUP" shows what a backup holds, and ./%[1]s is a directory of that name`, args[0])
 			}
 			var err error
 			if j.to, err = seal.ParseRecipients(encryptTo); err != nil {
@@ -102,7 +101,7 @@ bucket, or a directory of its own; the next run with --follow resumes there.` + 
 	cmd.Flags().BoolVar(&j.follow, "follow", false, "run a continuous backup, for point-in-time recovery")
 	cmd.Flags().BoolVar(&j.fullSpeed, "full-speed", false, "do not throttle the backup while clients write")
 	j.keep = bucket.DefaultKeep
-	cmd.Flags().Var(flagset.Duration(&j.keep), "keep", "with --follow or a bucket: how far back a restore must reach; what is older is removed. A bucket remembers it for each cluster")
+	cmd.Flags().Var(flagset.Duration(&j.keep), "keep", "how far back a restore must reach; what is older is removed. The directory or bucket remembers it")
 	cmd.Flags().StringArrayVar(&encryptTo, "encrypt-to", nil, "encrypt to this public `key` of age, or to those in a file; may be repeated")
 	cmd.Flags().StringVar(&j.owner, "owner", "", "claim the bucket's prefix for the cluster with this `id`, so that restores select it; ignored in backups of other clusters")
 	cmd.Flags().StringVar(&j.options.ServerSide.Algorithm, "s3-sse", "", "ask the store for server-side encryption with this `algorithm`: AES256, aws:kms or aws:kms:dsse")
@@ -122,23 +121,25 @@ type job struct {
 
 func (j *job) run(cmd *cobra.Command) error {
 	on, isBucket := cli.ComputerOf(cmd.Context()), s3.IsAddress(j.dest)
-	if !cmd.Flags().Changed("keep") {
-		j.keep = 0
-	}
-	switch {
-	case j.follow && j.dest == stream:
+	isDir, _ := on.IsDir(j.dest) // the backup meets the error again
+	isFile := !isBucket && !isDir && archiveName.MatchString(j.dest)
+	isArchive, encrypts := isFile || j.dest == stream, j.to.Fingerprint() != ""
+	switch keeps := cmd.Flags().Changed("keep"); {
+	case j.follow && isArchive:
 		return cli.Usagef("backup: --follow needs a directory or a bucket")
-	case j.keep != 0 && !j.follow && !isBucket:
-		return cli.Usagef("backup: --keep needs --follow, or a bucket")
-	case j.to.Fingerprint() != "" && !isBucket && j.dest != stream:
-		return cli.Usagef("backup: --encrypt-to needs a bucket, or - for an archive; a directory is not encrypted")
-	case !j.follow && !isBucket && IsContinuous(on, j.dest):
-		return fmt.Errorf("%s was made with --follow: give that flag, or back up into another directory", j.dest)
+	case encrypts && !isBucket && !isArchive:
+		return cli.Usagef("backup: --encrypt-to needs a bucket or an archive; a directory is not encrypted")
+	case !keeps:
+		j.keep = 0
+	case isArchive:
+		return cli.Usagef("backup: --keep needs a directory or a bucket; an archive has one moment")
+	case j.keep <= 0:
+		return cli.Usagef("backup: --keep must be longer than 0")
 	}
 	if err := j.checkBucketFlags(isBucket); err != nil {
 		return err
 	}
-	if err := checkDest(on, j.dest, cmd.OutOrStdout()); err != nil {
+	if err := checkDest(on, j.dest, isFile, encrypts, cmd.OutOrStdout()); err != nil {
 		return err
 	}
 	options, err := j.Options()
@@ -151,13 +152,12 @@ func (j *job) run(cmd *cobra.Command) error {
 			return fmt.Errorf("back up into %s: %w", j.dest, err)
 		}
 		return nil
-	case isBucket:
-		return j.runIntoBucket(cmd, options)
 	case j.dest == stream:
 		return j.runOnce(cmd, options, func(ctx context.Context, s *source) (result, error) { return s.archive(ctx, cmd.OutOrStdout(), j.to) })
+	case isFile:
+		return j.runOnce(cmd, options, func(ctx context.Context, s *source) (result, error) { return s.archiveInto(ctx, j.dest, j.to) })
 	}
-	options.Addrs = withFirst(options.Addrs, bitcask.OriginOfBackupOn(on.Disk(), j.dest).Addr)
-	return j.runOnce(cmd, options, func(ctx context.Context, s *source) (result, error) { return s.copyInto(ctx, j.dest) })
+	return j.addGeneration(cmd, options)
 }
 
 // checkBucketFlags also fills in the algorithm that a key of KMS implies.
@@ -187,8 +187,8 @@ func (j *job) runFollow(cmd *cobra.Command, options client.Options) error {
 	if s3.IsAddress(j.dest) {
 		f.dest, err = j.openBucket(cmd, &f.options)
 	} else {
-		d := &directory{on: cli.ComputerOf(cmd.Context()), dir: j.dest, keep: j.keep}
-		f.dest, err = d, d.open(f.stderr)
+		d := j.directory(cmd, &f.options)
+		f.dest, err = d, d.open()
 	}
 	if err != nil {
 		return err
@@ -196,19 +196,29 @@ func (j *job) runFollow(cmd *cobra.Command, options client.Options) error {
 	return errors.Join(f.run(cmd.Context()), f.dest.close(cmd.Context()))
 }
 
-func (j *job) runIntoBucket(cmd *cobra.Command, options client.Options) error {
-	b, err := j.openBucket(cmd, &options)
-	if err != nil {
+// addGeneration makes one whole copy, and prunes only if that has succeeded.
+func (j *job) addGeneration(cmd *cobra.Command, options client.Options) (err error) {
+	var dest destination
+	if !s3.IsAddress(j.dest) {
+		dest = j.directory(cmd, &options)
+	} else if dest, err = j.openBucket(cmd, &options); err != nil {
 		return fmt.Errorf("no backup was made: %w", err)
 	}
-	defer func() { _ = b.close(cmd.Context()) }() // it returns no error
-	if err := j.runOnce(cmd, options, b.backUpOnce); err != nil {
+	defer func() { _ = dest.close(cmd.Context()) }() // it only releases the lock
+	if err := j.runOnce(cmd, options, dest.backUpOnce); err != nil {
 		return err
 	}
-	if err := b.prune(cmd.Context()); err != nil {
+	if err := dest.prune(cmd.Context()); err != nil {
 		return fmt.Errorf("the backup is complete, but what is too old was not removed: %w", err)
 	}
 	return nil
+}
+
+// directory also puts the node of the last whole copy first, because the directory has its files.
+func (j *job) directory(cmd *cobra.Command, options *client.Options) *directory {
+	on := cli.ComputerOf(cmd.Context())
+	options.Addrs = withFirst(options.Addrs, bitcask.OriginOfBackupOn(on.Disk(), j.dest).Addr)
+	return &directory{on: on, dir: j.dest, keep: j.keep, follow: j.follow, say: sayTo(cmd)}
 }
 
 // openBucket also puts the node of the last whole copy first, because the bucket has its files.
@@ -267,6 +277,8 @@ func (j *job) runOnce(cmd *cobra.Command, options client.Options, save func(cont
 	switch {
 	case err != nil && dest == stream:
 		return fmt.Errorf("the archive is incomplete: %w", err)
+	case errors.Is(err, syscall.ENOSPC) && HasGenerations(cli.ComputerOf(ctx), dest):
+		return fmt.Errorf("back up into %s: %w; no earlier backup was harmed: to make room, delete its oldest base-… directories, and lower --keep", dest, err)
 	case err != nil:
 		return fmt.Errorf("back up into %s: %w; no earlier backup was harmed", dest, err)
 	}
@@ -290,12 +302,9 @@ func (j *job) runOnce(cmd *cobra.Command, options client.Options, save func(cont
 }
 
 // checkDest refuses a DEST whose author cannot have meant what would happen.
-func checkDest(on *cli.Computer, dest string, stdout io.Writer) error {
+func checkDest(on *cli.Computer, dest string, isFile, encrypts bool, stdout io.Writer) error {
 	if dest == stream {
-		if cli.IsTerminal(stdout) {
-			return cli.Usagef("backup: standard output is a terminal: redirect the archive to a file or a pipe, and leave out -t with docker and kubectl")
-		}
-		return nil
+		return checkStream(stdout)
 	}
 	if s3.IsAddress(dest) {
 		return checkBucket(dest)
@@ -306,10 +315,12 @@ func checkDest(on *cli.Computer, dest string, stdout io.Writer) error {
 	isDir, err := on.IsDir(dest)
 	switch {
 	case isDir:
+	case isFile:
+		return checkArchiveFile(dest, encrypts)
 	case paths.IsAddress(dest):
 		return cli.Usagef("backup: DEST is a directory, and %s looks like the address of a node: give that with --addr", dest)
-	case err == nil, strings.HasSuffix(dest, ".tar"), strings.HasSuffix(dest, ".tgz"), strings.Contains(dest[strings.LastIndex(dest, "/")+1:], ".tar."):
-		return cli.Usagef("backup: DEST is a directory; for an archive in a file, run: raftcask backup - > %s", paths.ShellWord(dest))
+	case err == nil:
+		return cli.Usagef("backup: %s is a file, and a backup replaces none: give a directory, or a new name that ends with .tar", paths.ShellWord(dest))
 	}
 	return nil
 }
@@ -400,10 +411,6 @@ func advice(err error) string {
 	return ""
 }
 
-func (s *source) copyInto(ctx context.Context, dir string) (result, error) {
-	return s.copy(ctx, func(remote *bitcask.RemoteCheckpoint) (bitcask.BackupReport, error) { return remote.Backup(ctx, dir) })
-}
-
 // copy makes the backup with save, and shows its progress.
 func (s *source) copy(ctx context.Context, save func(*bitcask.RemoteCheckpoint) (bitcask.BackupReport, error)) (result, error) {
 	s.withIndex = s.TellsIndex && !s.fullSpeed
@@ -428,48 +435,6 @@ func (s *source) copy(ctx context.Context, save func(*bitcask.RemoteCheckpoint) 
 	defer progress.Stop()
 	report, err := save(remote)
 	return result{Node: s.Node, ClusterID: s.ClusterID, BackupReport: report}, err
-}
-
-// archive writes the backup as one stream. With keys, that is compressed and encrypted.
-func (s *source) archive(ctx context.Context, stdout io.Writer, to *seal.Recipients) (r result, err error) {
-	if _, isFile := stdout.(*os.File); isFile { // a closed pipe would end the process without a word
-		broken := make(chan os.Signal, 1)
-		signal.Notify(broken, syscall.SIGPIPE)
-		defer signal.Stop(broken)
-	}
-	write := func(w io.Writer) (err error) {
-		r, err = s.copy(ctx, func(remote *bitcask.RemoteCheckpoint) (bitcask.BackupReport, error) { return remote.Archive(ctx, w) })
-		return err
-	}
-	if out := (interruptible{ctx, stdout.Write}); to.Fingerprint() == "" {
-		err = write(out)
-	} else {
-		err = to.Stream(out, write)
-	}
-	if err == nil {
-		err = syncIfFile(stdout)
-	}
-	return r, err
-}
-
-// syncIfFile makes an archive durable. Some file systems report a full disk only now.
-func syncIfFile(w io.Writer) error {
-	if f, ok := w.(*os.File); ok {
-		if info, err := f.Stat(); err != nil || info.Mode().IsRegular() {
-			return errors.Join(err, f.Sync())
-		}
-	}
-	return nil
-}
-
-func isDiscarded(w io.Writer) bool {
-	f, ok := w.(*os.File)
-	if !ok {
-		return false
-	}
-	info, err := f.Stat()
-	null, nullErr := os.Stat(os.DevNull)
-	return err == nil && nullErr == nil && os.SameFile(info, null)
 }
 
 // interruptible lets a signal end a read or write on a stalled pipe, which has no deadlines. The
@@ -515,7 +480,14 @@ func (r result) WriteText(w io.Writer) error {
 	if r.UploadedBytes > 0 {
 		copied = cli.HumanSize(r.UploadedBytes) + " uploaded"
 	}
-	_, err := fmt.Fprintf(w, "backed up cluster %s to %s\nup to entry %d: %s verified, %s from node %s\n",
-		r.ClusterID, dest, r.Index, cli.HumanSize(r.Bytes), copied, r.Node)
+	if r.Generation != "" {
+		dest = filepath.Join(dest, r.Generation)
+	}
+	shared := ""
+	if r.Generation != "" && r.CopiedBytes < r.Bytes {
+		shared = fmt.Sprintf("; %s shared with the generation before", cli.HumanSize(r.SharedBytes))
+	}
+	_, err := fmt.Fprintf(w, "backed up cluster %s to %s\nup to entry %d: %s verified, %s from node %s%s\n",
+		r.ClusterID, dest, r.Index, cli.HumanSize(r.Bytes), copied, r.Node, shared)
 	return err
 }

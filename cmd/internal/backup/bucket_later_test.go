@@ -29,18 +29,6 @@ func TestOwnerThatStaysInTheSettingsDoesNotHideItsSuccessor(t *testing.T) {
 	})
 }
 
-func TestRelease08RestoresTheOwner(t *testing.T) {
-	inWorld(t, func(w *world) {
-		production, staging := originalAndRestored()
-		w.backUp(production)
-		w.backUp(staging)
-		production.owner = production.id
-		w.backUp(production)
-		w.backUp(staging)
-		w.wantText(string(w.Delete("prod/raftcask.json")), `["restored","original"]`) // it takes the last
-	})
-}
-
 func TestRestoreDoesNotWarnOfADeletedCopy(t *testing.T) {
 	inWorld(t, func(w *world) {
 		production, staging := originalAndRestored()

@@ -49,17 +49,39 @@ func (w *world) countReads() *atomic.Int32 {
 	return reads
 }
 
-func TestIdleOriginalShowsThatItLivesBesideItsCopy(t *testing.T) {
+func TestRestoreDoesNotReturnTheDataOfStaging(t *testing.T) {
 	inWorld(t, func(w *world) {
-		r := w.follow(1)
-		_, staging := originalAndRestored()
+		production, staging := originalAndRestored()
+		w.backUp(production)
+		w.backUp(staging)
+		w.wantText(&w.said, "back up once with --owner restored")
+		w.wantRefused(w.origin(address), latest, address+"/original")
+		for _, c := range []*oneKey{production, staging} {
+			if got, err := w.restore(w.origin(address+"/"+c.id), latest); got != c.state() {
+				w.t.Errorf("the folder of %s gives %q, %v", c.id, got, err)
+			}
+		}
+		staging.owner = staging.id
 		w.backUp(staging)
 		w.wantRestored(staging)
 		w.wantText(&w.said, "restoring cluster restored, a restored or recovered cluster that came after original")
-		time.Sleep(auditEvery)
-		r.tend()
-		w.wantText(&w.said, "in turns")
-		w.wantRefused(w.origin(address), latest, address+"/original")
+	})
+}
+
+func TestRestoreRefusesAMomentAfterTheEndOfTheBucket(t *testing.T) {
+	inWorld(t, func(w *world) {
+		r, reads := w.follow(3), w.countReads()
+		time.Sleep(time.Minute)
+		w.wantRefused(w.origin(address), justAfter(time.Now()), "with revision 8 at 2000-01-01T00:00:03")
+		if reads.Load() > 0 {
+			w.t.Errorf("%d objects were read", reads.Load())
+		}
+		idle := justAfter(time.Now())
+		time.Sleep(time.Minute)
+		w.must(r.upload(w.archive(r.c))) // it shows that nothing was written meanwhile
+		if got, err := w.restore(w.origin(address), idle); got != r.c.state() {
+			w.t.Errorf("the restore gives %q, %v", got, err)
+		}
 	})
 }
 
@@ -108,7 +130,11 @@ func TestBucketOfRelease08RestoresAndGoesOn(t *testing.T) {
 		w.backUp(first)
 		w.backUp(second)
 		as08()
-		w.wantRestored(second)
+		w.wantRefused(w.origin(address), latest, "several clusters")
+		if got, err := w.restore(w.origin(address+"/restored"), latest); got != second.state() {
+			w.t.Fatalf("the folder gives %q, %v", got, err)
+		}
+		second.owner = second.id
 		w.Put("prod/raftcask.lock", []byte(`{"host":"with 0.8","pid":1,"token":"other"}`))
 		_, err := w.tryStart(second, false)
 		w.wantText(err, "another backup writes there")
@@ -121,7 +147,7 @@ func TestBucketOfRelease08RestoresAndGoesOn(t *testing.T) {
 		w.backUp(first)
 		w.backUp(second)
 		as08()
-		w.wantRefused(w.origin(address), latest, "in turns")
+		w.wantRefused(w.origin(address), latest, "several clusters")
 	})
 }
 
@@ -129,10 +155,11 @@ func TestMomentOfAnEarlierRestoreIsRefusedForTheLatestCluster(t *testing.T) {
 	inWorld(t, func(w *world) {
 		first, second := originalAndRestored()
 		w.backUp(first)
-		march, src := justAfter(time.Now()), w.origin(address)
+		march := justAfter(time.Now())
+		w.backUp(first)
+		second.owner = second.id
 		w.backUp(second)
-		src.latestCluster = true
-		w.wantRefused(src, march, "restore from "+address+"/original")
+		w.wantRefused(w.origin(address), march, "restore from "+address+"/original")
 	})
 }
 

@@ -122,7 +122,7 @@ func (m *weeks) run(c *modeled) {
 		note()
 	}
 	if m.ambiguous() {
-		m.wantText(&m.said, "in turns")
+		m.wantText(&m.said, "a restore needs the address of one folder")
 	}
 }
 
@@ -130,15 +130,7 @@ func (m *weeks) line() []*modeled {
 	return slices.DeleteFunc(slices.Clone(m.all), func(c *modeled) bool { return c.isCopy })
 }
 
-func (m *weeks) ambiguous() bool {
-	line := m.line()
-	for i, later := range line[1:] {
-		if line[i].last().at.After(later.moments[0].at) {
-			return true
-		}
-	}
-	return false
-}
+func (m *weeks) ambiguous() bool { return len(m.line()) > 1 }
 
 func (m *weeks) restoreLatest() {
 	got, err := m.restore(m.origin(address), latest)
@@ -155,23 +147,25 @@ func (m *weeks) restoreLatest() {
 // restoreEarlierPoint restores an earlier moment, by its time or its revision, from the prefix or a
 // folder.
 func (m *weeks) restoreEarlierPoint() {
-	c, line := m.all[max(len(m.all)-1-m.rng.IntN(3), 0)], m.line()
-	want, newest := c.moments[m.rng.IntN(len(c.moments))], line[len(line)-1]
+	c := m.all[max(len(m.all)-1-m.rng.IntN(3), 0)]
+	want := c.moments[m.rng.IntN(len(c.moments))]
 	until := []target{justAfter(want.at), {index: want.index, millis: latest.millis}}[m.rng.IntN(2)]
 	from, kept := address+"/"+c.id, want.at.After(c.lost) && c.last().at.Sub(want.at) < c.retention
-	leftover := false
-	if !c.isCopy && !m.ambiguous() && m.rng.IntN(4) > 0 {
-		from, kept = address, kept && newest.last().at.Sub(want.at) < newest.retention
-		leftover = newest.last().at.Sub(c.last().at) > newest.retention
+	byTime := until.index == latest.index
+	ofCopy := false // a time would select a moment of the owner
+	if !m.ambiguous() && (!c.isCopy || !byTime) && m.rng.IntN(4) > 0 {
+		from, ofCopy = address, c.isCopy
 	}
 	switch got, err := m.restore(m.origin(from), until); {
-	case got == want.state && !leftover:
+	case byTime && want == c.last() && err != nil && strings.Contains(err.Error(), "leave --until out"):
+		m.outcomes["after the end"]++
+	case got == want.state && !ofCopy:
 		m.outcomes["moment"]++
-	case err != nil && !kept && strings.Contains(err.Error(), "an earlier restore"):
+	case err != nil && ofCopy && strings.Contains(err.Error(), "an earlier restore"):
 		m.outcomes["left over"]++
 	case err != nil && !kept:
 		m.outcomes["pruned or lost"]++
 	default:
-		m.t.Fatalf("%s until %+v gives %q, %v; want %q (kept: %t, left over: %t)", from, until, got, err, want.state, kept, leftover)
+		m.t.Fatalf("%s until %+v gives %q, %v; want %q (kept: %t, of a copy: %t)", from, until, got, err, want.state, kept, ofCopy)
 	}
 }

@@ -6,42 +6,31 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cmd/internal/backup/bucket"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/data/entrylog"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
-// The directory of "backup --follow" is a continuous backup: whole backups, and the log between
-// them.
+// A backup directory has whole copies, the engine's generations, which are called bases here. With
+// --follow it also has the log between them:
 //
-//	HISTORY              the format, and the cluster's id
-//	base-INDEX-TIME/     an ordinary backup up to that entry; no entry in it is later than TIME
 //	log-START-FIRST      entries from FIRST on (package entrylog)
-//	new/, old/           a base that is being made, and one that is being removed
 //
 // Log files with the same START have the entries after that one without a gap. The log is copied
 // while a base is made, so a slow base cannot make it fall behind.
-const (
-	markerFile = "HISTORY"
-	markerHead = "raftcask history 1\n"
-	baseName   = "base-%020d-%013d"
-	logName    = "log-%020d-%020d"
-	newBase    = "new"
-	oldBase    = "old"
-)
+const logName = "log-%020d-%020d"
 
 // continuous is what such a directory has at one moment. The lists are in the order of the log.
 type continuous struct {
 	fs      vfs.FS
 	dir     string
-	cluster string // "" if the directory is no continuous backup
+	cluster string // "" if no backup has named it
 	bases   []base
 	logs    []logFile
 	damaged []base // a restore begins with an earlier one
@@ -52,52 +41,38 @@ type base struct {
 	millis int64
 }
 
-func (b base) name() string { return fmt.Sprintf(baseName, b.index, b.millis) }
+func (b base) name() string { return bitcask.BackupGeneration{Index: b.index, Millis: b.millis}.Name() }
 
 type logFile struct{ start, first uint64 }
 
 func (l logFile) name() string { return fmt.Sprintf(logName, l.start, l.first) }
 
-// IsContinuous reports whether a directory was made by "backup --follow".
-func IsContinuous(on *cli.Computer, dir string) bool {
-	_, err := on.IsDir(filepath.Join(dir, markerFile))
-	return err == nil
+// HasGenerations reports whether dir is a backup directory, and no single copy or store.
+func HasGenerations(on *cli.Computer, dir string) bool {
+	if isDir, _ := on.IsDir(dir); dir == stream || !isDir { // whoever reads it next meets the error
+		return false
+	}
+	history, err := bitcask.ReadBackups(dir, &bitcask.Options{FS: on.FS})
+	return history != nil || err != nil
 }
 
 func readContinuous(on *cli.Computer, dir string) (*continuous, error) {
 	h := &continuous{fs: on.Disk(), dir: dir}
-	text, err := vfs.ReadFile(h.fs, h.path(markerFile))
-	if errors.Is(err, os.ErrNotExist) {
-		return h, nil
+	history, err := bitcask.ReadBackups(dir, &bitcask.Options{FS: on.FS})
+	if history == nil {
+		return h, err
 	}
-	if err != nil {
-		return nil, err
+	h.cluster = history.Cluster
+	for _, g := range history.Generations {
+		h.bases = append(h.bases, base{g.Index, g.Millis})
 	}
-	id, known := strings.CutPrefix(string(text), markerHead)
-	if h.cluster = strings.TrimSpace(id); !known || h.cluster == "" {
-		return nil, fmt.Errorf("%s is damaged, or from a later version", h.path(markerFile))
-	}
-	names, err := vfs.Contents(h.fs, dir)
-	if err != nil {
-		return nil, err
-	}
-	slices.Sort(names)
-	for _, name := range names {
-		var b base
+	for _, name := range history.Logs {
 		var l logFile
-		if _, err := fmt.Sscanf(name, baseName, &b.index, &b.millis); err == nil && b.name() == name {
-			h.bases = append(h.bases, b)
-		} else if _, err := fmt.Sscanf(name, logName, &l.start, &l.first); err == nil && l.name() == name {
+		if _, err := fmt.Sscanf(name, logName, &l.start, &l.first); err == nil && l.name() == name {
 			h.logs = append(h.logs, l)
 		}
 	}
 	return h, nil
-}
-
-// mark writes the marker, and so makes all names in the directory durable. A sync alone would not,
-// if the last one has failed.
-func (h *continuous) mark(cluster string) error {
-	return vfs.WriteFileAtomic(h.fs, h.dir, markerFile, []byte(markerHead+cluster+"\n"))
 }
 
 func (h *continuous) path(name string) string { return filepath.Join(h.dir, name) }
@@ -159,23 +134,18 @@ func isDamage(err error) bool {
 	return errors.Is(err, entrylog.ErrDamaged) || errors.Is(err, bucket.ErrDamaged)
 }
 
-// prune removes what is needed only for moments before a time.
-func (h *continuous) prune(before time.Time) error {
-	fs := h.fs
-	if err := vfs.RemoveAll(fs, h.path(oldBase)); err != nil {
-		return err
-	}
-	for n := expired(h.bases, before); n > 0; n, h.bases = n-1, h.bases[1:] {
-		// The base goes first and as a whole, so that no base lacks files or its log.
-		if err := errors.Join(fs.Rename(h.path(h.bases[0].name()), h.path(oldBase)), fs.SyncDir(h.dir)); err != nil {
-			return err
+// pruneLog removes the log files that end with the oldest base, or before it. The last file ends
+// with the entry end.
+func (h *continuous) pruneLog(end uint64) error {
+	for i, l := range h.logs {
+		last := end
+		if i+1 < len(h.logs) {
+			last = h.logs[i+1].first - 1
 		}
-		if err := vfs.RemoveAll(fs, h.path(oldBase)); err != nil {
-			return err
+		if len(h.bases) == 0 || last > h.bases[0].index {
+			break
 		}
-	}
-	for ; len(h.bases) > 0 && len(h.logs) > 1 && h.logs[1].first <= h.bases[0].index+1; h.logs = h.logs[1:] {
-		if err := fs.Remove(h.path(h.logs[0].name())); err != nil {
+		if err := h.fs.Remove(h.path(l.name())); err != nil {
 			return err
 		}
 	}
@@ -201,15 +171,27 @@ func (w *logWriter) resume() (damage, err error) {
 	if len(h.logs) == 0 {
 		return nil, nil
 	}
-	w.name = h.logs[len(h.logs)-1]
-	w.index = w.name.first - 1
-	if w.file, err = h.fs.Open(h.path(w.name.name())); err != nil {
+	if w.file, err = h.fs.Open(h.path(h.logs[len(h.logs)-1].name())); err != nil {
 		return nil, err
 	}
 	// What a failed sync has left can be read, but no later sync would write it.
 	if _, err := io.Copy(io.NewOffsetWriter(w.file, 0), io.NewSectionReader(w.file, 0, math.MaxInt64)); err != nil {
 		return nil, err
 	}
+	if damage, err = w.findEnd(); err != nil {
+		return nil, err
+	}
+	return damage, errors.Join(w.file.Truncate(w.size), w.file.Sync())
+}
+
+// findEnd reads the last log file as far as it is undamaged.
+func (w *logWriter) findEnd() (damage, err error) {
+	h := w.continuous
+	if len(h.logs) == 0 {
+		return nil, nil
+	}
+	w.name = h.logs[len(h.logs)-1]
+	w.index = w.name.first - 1
 	w.size, damage = h.scan(w.name, func(r entrylog.Record) error {
 		w.index, w.term = r.Index, r.Term
 		return nil
@@ -217,7 +199,7 @@ func (w *logWriter) resume() (damage, err error) {
 	if damage != nil && !errors.Is(damage, entrylog.ErrDamaged) {
 		return nil, damage
 	}
-	return damage, errors.Join(w.file.Truncate(w.size), w.file.Sync())
+	return damage, nil
 }
 
 // begin starts the log after an entry, whatever came before.

@@ -2,7 +2,6 @@ package backup
 
 import (
 	"errors"
-	"io"
 	"math/rand/v2"
 	"os"
 	"reflect"
@@ -15,6 +14,8 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
+const markerFile, marker = "HISTORY", "raftcask history 1\nid\n"
+
 func TestBackupKeepsEveryEntryAfterItsOldestCopy(t *testing.T) {
 	must := func(err error) {
 		t.Helper()
@@ -23,7 +24,7 @@ func TestBackupKeepsEveryEntryAfterItsOldestCopy(t *testing.T) {
 		}
 	}
 	h := &continuous{fs: vfs.OS(), dir: t.TempDir()}
-	must(os.WriteFile(h.path(markerFile), []byte(markerHead+"id\n"), 0o600))
+	must(os.WriteFile(h.path(markerFile), []byte(marker), 0o600))
 	w := logWriter{continuous: h}
 	must(w.begin(10))
 	for index := uint64(11); index <= 19; index++ {
@@ -49,7 +50,9 @@ func TestBackupKeepsEveryEntryAfterItsOldestCopy(t *testing.T) {
 	} {
 		h, err := readContinuous(&cli.Computer{}, h.dir)
 		must(err)
-		must(h.prune(time.UnixMilli(c.before)))
+		h.bases = h.bases[expired(h.bases, time.UnixMilli(c.before)):]
+		must(h.pruneLog(latest.index))
+		oldest := h.bases[0].index
 		h, err = readContinuous(&cli.Computer{}, h.dir)
 		must(err)
 		var entries []uint64
@@ -57,7 +60,7 @@ func TestBackupKeepsEveryEntryAfterItsOldestCopy(t *testing.T) {
 			_, err := h.scan(l, func(r entrylog.Record) error { entries = append(entries, r.Index); return nil })
 			must(err)
 		}
-		if !h.restorable() || h.bases[0].index != c.oldest || !reflect.DeepEqual(entries, c.entries) {
+		if !h.restorable() || oldest != c.oldest || !reflect.DeepEqual(entries, c.entries) {
 			t.Errorf("for the moments from %d on, it has the copies %v and the entries %v", c.before, h.bases, entries)
 		}
 	}
@@ -69,12 +72,12 @@ func TestBackupThatGoesOnAfterAKillOutlivesAPowerCut(t *testing.T) {
 	on.FS = disk
 	h := &continuous{fs: disk, dir: "/backup"}
 	w := logWriter{continuous: h}
-	if err := errors.Join(disk.MkdirAll(h.dir), vfs.WriteFileAtomic(disk, h.dir, markerFile, []byte(markerHead+"id\n")),
+	if err := errors.Join(disk.MkdirAll(h.dir), vfs.WriteFileAtomic(disk, h.dir, markerFile, []byte(marker)),
 		w.begin(10), w.close(), disk.MkdirAll(h.path(base{10, 1000}.name()))); err != nil {
 		t.Fatal(err)
 	}
-	d := directory{on: &on, dir: h.dir}
-	if err := d.open(io.Discard); err != nil {
+	d := directory{on: &on, dir: h.dir, follow: true}
+	if err := d.open(); err != nil {
 		t.Fatal(err)
 	}
 	for seed := range uint64(20) {

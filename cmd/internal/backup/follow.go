@@ -32,7 +32,6 @@ const (
 	lastAudit = 15 * time.Second
 	// baseEvery is the age at which a base gets a successor. It limits what a restore replays.
 	baseEvery = 24 * time.Hour
-	lockFile  = "LOCK"
 )
 
 // follower is one run of "backup --follow". One goroutine copies the log, and another one makes
@@ -45,6 +44,7 @@ type follower struct {
 	output         cli.Output
 	stdout, stderr io.Writer
 	flushes        flushFinder // used by the goroutine that copies the log
+	unpruned       string      // the last failure to prune; used by the goroutine that makes the bases
 
 	cluster string // set before the first signal in begun
 	begun   wait.Signal
@@ -83,15 +83,16 @@ func (f *follower) run(ctx context.Context) (err error) {
 	err = f.copyLog(working)
 	stop()
 	bases.Wait()
-	if err = errors.Join(err, baseErr); err != nil {
-		return err
+	if baseErr != nil || err != nil && !errors.Is(err, errCutOff) {
+		return errors.Join(baseErr, err)
 	}
+	cutOff := err
 	ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastAudit)
 	defer cancel()
 	if _, err := f.dest.audit(ending, true); isDamage(err) {
 		return fmt.Errorf("%w; the next run makes up for that", err)
 	} else if err != nil {
-		cli.Say(f.stderr, "the end of the backup could not be checked: %v", err)
+		return fmt.Errorf("the end of the backup could not be checked: %w", err)
 	}
 	_, restorable, err := f.dest.newest()
 	if err == nil && !restorable {
@@ -99,6 +100,7 @@ func (f *follower) run(ctx context.Context) (err error) {
 	}
 	if err == nil {
 		cli.Say(f.stderr, "the backup ends with entry %d", f.index())
+		return cutOff
 	}
 	return err
 }
@@ -140,6 +142,9 @@ func mayPass(err error) bool {
 	return isRefusal(err, "TRYAGAIN") || isRefusal(err, "CLUSTERDOWN") || isRefusal(err, "TOOOLD") || isRefusal(err, "ERR max number of clients")
 }
 
+// errCutOff ends a run that was interrupted while no node served the log.
+var errCutOff = errors.New("the last writes may be missing")
+
 // copyLog copies the log from one node after the other, until ctx ends.
 func (f *follower) copyLog(ctx context.Context) error {
 	late, cancel := context.WithCancel(context.WithoutCancel(ctx))
@@ -177,8 +182,7 @@ func (f *follower) copyLog(ctx context.Context) error {
 		case refused == len(reasons), !f.reached && tooOld == 0 && (!passing || time.Now().After(deadline)):
 			return errors.New(why)
 		case ctx.Err() != nil:
-			cli.Say(f.stderr, "the last writes may be missing: %s", why)
-			return nil
+			return fmt.Errorf("%w: %s", errCutOff, why)
 		case !lost && why != said:
 			cli.Say(f.stderr, "no node serves the log after entry %d; still trying: %s", f.index(), why)
 			said = why
@@ -379,7 +383,10 @@ func (f *follower) prune(ctx context.Context) error {
 	if err == nil || isLocal(err) || ctx.Err() != nil {
 		return err
 	}
-	cli.Say(f.stderr, "what is too old was not removed: %v", err)
+	if err.Error() != f.unpruned {
+		f.unpruned = err.Error()
+		cli.Say(f.stderr, "what is too old was not removed: %v", err)
+	}
 	return nil
 }
 

@@ -44,8 +44,8 @@ func (d *followed) run(work func(f *directory) error) error {
 		}
 		return &simdisk.Fault{Err: syscall.EIO}
 	})
-	f := &directory{on: on, dir: "/backup"}
-	d.must(f.open(io.Discard))
+	f := &directory{on: on, dir: "/backup", follow: true, say: d.t.Logf}
+	d.must(f.open())
 	err := work(f)
 	d.must(f.close(d.t.Context()))
 	return err
@@ -110,8 +110,8 @@ func TestBackupGoesOnWhereItWasAfterAFailedLookAtItsMarker(t *testing.T) {
 		return looks == 2
 	}
 	d.must(d.run(func(f *directory) error {
-		if d.fail != nil || f.cluster != "id" || f.log.index != 11 {
-			t.Errorf("after %d looks, the run goes on with cluster %q after entry %d", looks, f.cluster, f.log.index)
+		if d.fail != nil || f.log.continuous.cluster != "id" || f.log.index != 11 {
+			t.Errorf("after %d looks, the run goes on with cluster %q after entry %d", looks, f.log.continuous.cluster, f.log.index)
 		}
 		return nil
 	}))

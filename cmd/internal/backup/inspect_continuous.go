@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cmd/internal/backup/bucket"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/data/entrylog"
@@ -41,16 +43,40 @@ func inspectDirectory(ctx context.Context, dir string, since *target) (contents,
 		if since != nil && len(h.bases) > 0 {
 			return h.surveySince(ctx, since.within(h), h.scan)
 		}
-		c, err := h.survey(ctx, h.scan)
-		for i := 0; err == nil && i < len(h.bases); i++ {
-			_, err = c.addCopy(ctx, h.path(h.bases[i].name()))
-		}
-		return c, err
+		return h.surveyAll(ctx)
 	}, func() bool {
 		before := h.bases
 		h, err = readContinuous(on, dir)
 		return err == nil && len(before) > 0 && !slices.Contains(h.bases, before[0])
 	})
+}
+
+// surveyAll verifies the bases too, and lists only the moments of those without damage.
+func (h *continuous) surveyAll(ctx context.Context) (c contents, err error) {
+	var report bitcask.VerifyReport
+	if len(h.bases) > 0 {
+		if report, err = bitcask.Verify(ctx, h.dir, quiet(ctx)); err != nil {
+			return c, err
+		}
+	}
+	whole := *h
+	whole.bases = slices.DeleteFunc(slices.Clone(h.bases), func(b base) bool {
+		return slices.ContainsFunc(report.Damage, func(d bitcask.Damage) bool { return strings.HasPrefix(d.File, h.path(b.name())) })
+	})
+	if c, err = whole.survey(ctx, h.scan); err != nil {
+		return c, err
+	}
+	c.Copies = len(h.bases)
+	for _, damage := range report.Damage {
+		c.Damage = append(c.Damage, fmt.Sprint(damage))
+	}
+	if len(h.bases) == 0 {
+		c.Damage = append(c.Damage, "its first whole copy is not complete")
+	}
+	if n := len(whole.bases); n > 0 {
+		_, err = c.countKeys(ctx, h.path(whole.bases[n-1].name()))
+	}
+	return c, err
 }
 
 // surveySince is survey from the last base before a moment on, with the flushes from that moment on.

@@ -33,8 +33,8 @@ An archive may be compressed with gzip, zstd or bzip2. An encrypted backup needs
 --identity. DIR must be empty or not exist. Every checksum is verified. If the
 restore fails, it leaves nothing behind.
 
-SRC may also be a directory to which a bucket's prefix was copied. PREFIX selects the
-latest cluster that backs up there, and PREFIX/CLUSTER-ID selects a particular one.
+SRC may also be a directory to which a bucket's prefix was copied. If several clusters
+have backed up to a prefix, and none has claimed it, give PREFIX/CLUSTER-ID.
 
 Without DIR, the keys that --all, --db, --prefix or --key select are restored into the
 running cluster at --addr. --to-db and --to-prefix restore them under other names, and
@@ -43,10 +43,11 @@ not changed. --merge adds the lost members to such a key, for example to a queue
 has received new jobs, and --replace overwrites it. --dry-run shows what would happen.
 The backup is unpacked in TMPDIR meanwhile.
 
-If SRC is a bucket or was made with --follow, --until chooses the moment: a revision,
-which is included, or a time, which is not. A time may be a date, "2026-03-14 10:26",
-a Unix time, or "10m ago". A time without a time zone is local time. "raftcask
-inspect" shows the moments that a backup has.
+If SRC is a directory or a bucket, --until chooses the moment: a revision, which is
+included, or a time, which is not. A time may be a date, "2026-03-14 10:26", a Unix
+time, or "10m ago". A time without a time zone is local time. Without the log of
+--follow, a time selects the last generation before it. A time after the end of the
+backup is refused. "raftcask inspect" shows the moments that a backup has.
 
 If only some nodes have lost their data, restore nothing: they get it from the
 others. Otherwise stop all old nodes, and start them with empty directories once
@@ -75,7 +76,6 @@ the restored node runs.` + bucketHelp,
 	}
 	cmd.Flags().StringVar(&until, "until", "", "`revision or time` to restore, such as 2026-03-14T09:26:00Z or 10m (default: the end of the backup)")
 	cmd.Flags().StringVar(&id, "id", "", "`name` of the node (default: a generated one)")
-	cmd.Flags().BoolVar(&src.latestCluster, "latest-cluster", false, "refuse an --until that selects an earlier cluster in the bucket; it may be left over from an earlier restore")
 	src.register(cmd)
 	keys.register(cmd.Flags())
 	c.Register(cmd, true)
@@ -124,14 +124,14 @@ func restoreFrom(cmd *cobra.Command, src origin, dir, id string, until target) (
 	switch {
 	case src.isBucket(ctx):
 		return restoreBucket(cmd, src, dir, id, until)
-	case src.name != stream && IsContinuous(on, src.name):
+	case HasGenerations(on, src.name):
 		h, err := readContinuous(on, src.name)
 		if err != nil {
 			return nil, err
 		}
 		return h.restore(ctx, dir, id, until, sayTo(cmd))
 	case until != latest:
-		return nil, errors.New(`--until needs the directory of "raftcask backup --follow", or a bucket; any other backup has only one moment`)
+		return nil, errors.New("this backup has only one moment: leave --until out")
 	}
 	dirs := datadir.Computer{Host: on.Host}
 	if isDir, _ := on.IsDir(src.name); src.name != stream && isDir { // withArchive reports an error

@@ -23,13 +23,13 @@ func restoreBucket(cmd *cobra.Command, src origin, dir, id string, until target)
 	if err != nil {
 		return nil, err
 	}
+	c := p.Line[0]
 	if until.number != 0 {
-		if err := p.Line[0].FindEnd(ctx); err != nil {
+		if err := c.FindEnd(ctx); err != nil {
 			return nil, err
 		}
 	}
-	c, until, err := chooseCluster(p, until, src.latestCluster)
-	if err != nil {
+	if until, err = momentIn(p, until); err != nil {
 		return nil, err
 	}
 	r := c.Reader(src.identities)
@@ -40,27 +40,30 @@ func restoreBucket(cmd *cobra.Command, src origin, dir, id string, until target)
 	return restoreCluster(cmd, r, dir, id, until)
 }
 
-// chooseCluster returns the cluster that has a moment, and decides whether a number is a revision.
-//
-// Nobody prunes an earlier cluster's folder, so an --until that is left over from an earlier restore
-// would work for ever. Such a cluster is chosen only within the latest one's retention.
-func chooseCluster(p *bucket.Prefix, until target, onlyLatest bool) (*bucket.Cluster, target, error) {
-	newest := p.Line[0]
-	chosen := newest
-	if i := slices.IndexFunc(p.All, func(c *bucket.Cluster) bool {
+// momentIn decides whether a number is a revision. It refuses a moment that only another cluster
+// than the prefix's owner has.
+func momentIn(p *bucket.Prefix, until target) (target, error) {
+	owner := p.Line[0]
+	hasRevision := func(c *bucket.Cluster) bool {
 		return len(c.Bases) > 0 && c.Bases[0].Index <= until.index && until.index <= c.End.Index
-	}); i >= 0 {
-		chosen, until = p.All[i], target{index: until.index, millis: latest.millis}
-	} else if until = until.within(outline(newest)); until.index == latest.index {
-		began := func(c *bucket.Cluster) bool { return min(c.Since(), c.Bases[0].Millis) <= until.millis }
-		chosen = p.Line[max(slices.IndexFunc(p.Line, began), 0)]
 	}
-	tooOld := min(until.millis, chosen.End.Millis) < newest.End.Millis-newest.Keep().Milliseconds()
-	if chosen != newest && (onlyLatest || tooOld || !slices.Contains(p.Line, chosen)) {
-		return nil, until, fmt.Errorf("--until selects cluster %s, but the prefix belongs to cluster %s, with backups up to %s: "+
-			"leave --until out if it stems from an earlier restore, and otherwise restore from %s", chosen.ID, newest.ID, formatTime(newest.End.Millis), chosen.Address())
+	if hasRevision(owner) {
+		return target{index: until.index, millis: latest.millis}, nil
 	}
-	return chosen, until, nil
+	i := slices.IndexFunc(p.All, hasRevision)
+	if i < 0 {
+		until = until.within(outline(owner))
+	}
+	if i < 0 && until.index == latest.index && until.millis < owner.Bases[0].Millis {
+		i = slices.IndexFunc(p.All, func(c *bucket.Cluster) bool {
+			return len(c.Bases) > 0 && c.Bases[0].Millis <= until.millis && until.millis <= c.End.Millis
+		})
+	}
+	if i >= 0 {
+		return until, fmt.Errorf("--until selects cluster %s, but the prefix belongs to cluster %s, with backups up to %s: "+
+			"leave --until out if it stems from an earlier restore, and otherwise restore from %s", p.All[i].ID, owner.ID, formatTime(owner.End.Millis), p.All[i].Address())
+	}
+	return until, nil
 }
 
 // outline returns a backup with a cluster's bases and the end of its log, and no files.
@@ -129,7 +132,7 @@ func (m *mount) foresee(ctx context.Context, b bucket.Base, until target) error 
 	if err := m.note(m.reader.ExpectBase(ctx, b)); err != nil {
 		return err
 	}
-	r := &replay{backup: m.backup, until: until, index: b.Index, millis: b.Millis}
+	r := m.backup.replayFrom(ctx, base{b.Index, b.Millis}, until)
 	if r.needsNoLog() {
 		return nil
 	}

@@ -30,7 +30,8 @@ func New() *cobra.Command {
 		Use:   "cask",
 		Short: "Look at the files of a store, back them up, and rescue data from damaged ones",
 		Long: `Look at the files of a store, back them up, and rescue data from damaged ones.
-DIR and SRC are the directory of an embedded store, or the data directory of a node.
+DIR and SRC are the directory of an embedded store, the data directory of a node, or a
+backup, of which verify checks all generations, and the others read the newest.
 The store may be closed or in use: it is only read, without a lock. Only mark-restored
 changes a directory, and needs its node to be stopped.`,
 	},
@@ -42,14 +43,17 @@ changes a directory, and needs its node to be stopped.`,
 // options are the flags that all commands of "raftcask cask" share.
 type options struct {
 	cli.Output
-	correction atomic.Int64 // of the cluster's clock, in ms; see command.Correction
+	correction atomic.Int64  // of the cluster's clock, in ms; see command.Correction
+	keep       time.Duration // of a backup; 0: what its directory remembers
+	// incomplete says that open has left out entries for which clients may have got an OK.
+	incomplete bool
 }
 
 // engine returns the options for reading a store.
 func (o *options) engine(cmd *cobra.Command) *bitcask.Options {
 	handler := slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn})
 	now := func() time.Time { return time.Now().Add(-time.Duration(o.correction.Load()) * time.Millisecond) }
-	return &bitcask.Options{FS: cli.ComputerOf(cmd.Context()).FS, Logger: slog.New(handler), Now: now}
+	return &bitcask.Options{FS: cli.ComputerOf(cmd.Context()).FS, Logger: slog.New(handler), Now: now, BackupKeep: o.keep}
 }
 
 // nodeNotes is how long open waits for a node to record that its newest entries are committed.
@@ -71,7 +75,7 @@ func (w *noteWait) over() bool {
 
 // open opens a store for reading. If a node uses the store, the files may not show yet that the
 // newest entries are committed. open waits until they do. If they never do, because the node was
-// killed or has no majority, open omits these entries.
+// killed or has no majority, open omits these entries, and the command exits with 1.
 func (o *options) open(cmd *cobra.Command, dir string) (*bitcask.Store, error) {
 	var wait noteWait
 	for last := uint64(0); ; {
@@ -92,7 +96,8 @@ func (o *options) open(cmd *cobra.Command, dir string) (*bitcask.Store, error) {
 			if stopped {
 				reason = "the node stopped before it recorded that they are committed"
 			}
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: the entries after entry %d (%d in all) are left out: %s; clients may have got an OK for them\n", committed, beyond, reason)
+			fmt.Fprintf(cmd.ErrOrStderr(), "the entries after entry %d (%d in all) are left out: %s; clients may have got an OK for them, and \"raftcask cask salvage\" copies their values\n", committed, beyond, reason)
+			o.incomplete = true
 			return s, nil
 		}
 		_ = s.Close() // the store was only read
@@ -139,7 +144,7 @@ func onStore(run func(cmd *cobra.Command, dir string, s *bitcask.Store, args []s
 		}
 		defer func() { _ = s.Close() }() // the store was only read
 		r, err := run(cmd, dir, s, args)
-		return r, true, err
+		return r, !o.incomplete, err
 	}
 }
 

@@ -151,6 +151,21 @@ func TestCaskBackupOfAnOpenStoreRestores(t *testing.T) {
 	run(t, cli.ExitFailed, "backup "+dir+" "+restored, "not a backup")
 }
 
+func TestCaskBackupKeepsGenerations(t *testing.T) {
+	dir, backup := t.TempDir(), t.TempDir()
+	s := filledCask(t, dir)
+	defer closeCask(t, s)
+	for range 3 {
+		run(t, cli.ExitDone, "backup "+dir+" "+backup)
+		must(t, s.Put([]byte("new"), []byte("value")))
+	}
+	run(t, cli.ExitDone, "restore "+backup+" "+t.TempDir()+" --until 51", "up to entry 51")
+	run(t, cli.ExitFailed, "restore "+backup+" "+t.TempDir()+" --until 54", "ends before revision 54")
+	run(t, cli.ExitUsage, "backup "+dir+" "+backup+" --keep 0s", "--keep")
+	run(t, cli.ExitDone, "backup "+dir+" "+backup+" --keep 1ms")
+	run(t, cli.ExitFailed, "restore "+backup+" "+t.TempDir()+" --until 51", "begins later")
+}
+
 func TestCaskSaysWhereItLooked(t *testing.T) {
 	empty := t.TempDir()
 	for _, name := range []string{"verify ", "dump ", "stats "} {
@@ -161,7 +176,7 @@ func TestCaskSaysWhereItLooked(t *testing.T) {
 
 // TestCaskBackupOfAnIdleNodeHasWhatItAcknowledgedLast: an idle node soon records that its newest
 // entries are committed, and the backup waits for that. If the node never does, the backup leaves
-// these entries out, and a warning counts them.
+// these entries out, counts them, and exits with 1.
 func TestCaskBackupOfAnIdleNodeHasWhatItAcknowledgedLast(t *testing.T) {
 	dir := t.TempDir()
 	s, err := bitcask.Open(dir, &bitcask.Options{Replicated: true, Logger: slog.New(slog.DiscardHandler)})
@@ -174,7 +189,7 @@ func TestCaskBackupOfAnIdleNodeHasWhatItAcknowledgedLast(t *testing.T) {
 		must(t, s.Append([]bitcask.Entry{{Index: uint64(i + 1), Term: 1, Data: b.Detach()}}))
 		must(t, s.Commit(1))
 		code, stdout, stderr := raftcask(t, "backup "+dir+" "+t.TempDir()+"/backup")
-		if code != cli.ExitDone || !strings.Contains(stdout, "up to entry 1:") || !strings.Contains(stderr, warning) || (stderr == "") != (warning == "") {
+		if code != []int{cli.ExitDone, cli.ExitFailed}[i] || !strings.Contains(stdout, "up to entry 1:") || !strings.Contains(stderr, warning) || (stderr == "") != (warning == "") {
 			t.Errorf("exit code %d, stdout %q, stderr %q", code, stdout, stderr)
 		}
 	}

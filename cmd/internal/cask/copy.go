@@ -12,22 +12,30 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/backup"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/paths"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 	"github.com/raftcask/raftcask/internal/sys/lastbackup"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 func newBackup() *cobra.Command {
-	return newCommand("backup SRC DST", "Copy a store as it is now", `Copy a store as it is at one moment into DST, while it may be in use. If DST holds an
-older backup of the store, only segments that are not there yet are copied; the older
-backup stays usable until the new one is complete. The other cask commands read a
-backup too. A store that was restored from a backup needs a DST of its own. DST is a
-local directory. A backup of a node contains only the writes that have reached that
-node: if the node is stopped, a warning says how old its data is.`, func(cmd *cobra.Command, o *options, args []string) (cli.Result, bool, error) {
+	var keep time.Duration
+	cmd := newCommand("backup SRC DST", "Copy a store as it is now", `Add a store, as it is at one moment, to the backups in DST, while it may be in use. Each run
+adds a generation, and copies only what is new. After that, the generations that --keep does
+not need are removed. A store that was restored from a backup needs a DST of its own. DST is
+a local directory. A backup of a node contains only the writes that have reached that node:
+if the node is stopped, a warning says how old its data is. If the node does not know
+whether its last entries are committed, they are left out, and the exit code is 1.`, func(cmd *cobra.Command, o *options, args []string) (cli.Result, bool, error) {
 		if err := paths.CheckLocal("DST", args[1]); err != nil {
 			return nil, false, err
 		}
+		if cmd.Flags().Changed("keep") && keep <= 0 {
+			return nil, false, cli.Usagef("--keep must be longer than 0")
+		}
+		o.keep = keep
 		return onStore(backUp)(cmd, o, args)
 	})
+	cmd.Flags().Var(flagset.Duration(&keep), "keep", "how far back a restore must reach; what is older is removed. DST remembers it (default: the last value, at first 7d)")
+	return cmd
 }
 
 func backUp(cmd *cobra.Command, src string, s *bitcask.Store, args []string) (cli.Result, error) {
@@ -37,6 +45,7 @@ func backUp(cmd *cobra.Command, src string, s *bitcask.Store, args []string) (cl
 		return nil, err
 	}
 	c := copied{verb: "backed up", Src: src, Dst: dst, BackupReport: report}
+	backup.SayDamage(func(format string, args ...any) { cli.Say(stderr, format, args...) }, dst, report)
 	if file := vfs.Exposed(dst, ".seg"); file != "" {
 		fmt.Fprintf(stderr, "warning: other users of this machine can read %s: run chmod -R go= %s\n", file, paths.ShellWord(dst))
 	}
@@ -68,20 +77,31 @@ func lastWrite(s *bitcask.Store) (string, error) {
 }
 
 func newRestore() *cobra.Command {
-	return newCommand("restore SRC DST", "Make a store from a backup", `Make a store in DST from the backup in SRC, with every checksum checked. DST must be empty
-or not exist. It becomes the directory of an embedded store. For a cluster there is
+	var until string
+	cmd := newCommand("restore SRC DST", "Make a store from a backup", `Make a store in DST from the newest generation of the backup in SRC, or from the one that
+--until selects, with every checksum checked. DST must be empty or not exist.
+It becomes the directory of an embedded store. For a cluster there is
 "raftcask restore". If only one of several nodes has lost its data, restore
 nothing: the node gets its data from the others.`, func(cmd *cobra.Command, o *options, args []string) (cli.Result, bool, error) {
 		if err := cmp.Or(paths.CheckLocal("SRC", args[0]), paths.CheckLocal("DST", args[1])); err != nil {
 			return nil, false, err
 		}
-		report, err := bitcask.Restore(cmd.Context(), args[0], args[1], o.engine(cmd))
+		src := args[0]
+		if cmd.Flags().Changed("until") {
+			var err error
+			if src, err = backup.GenerationAt(cmd.Context(), src, until); err != nil {
+				return nil, false, err
+			}
+		}
+		report, err := bitcask.Restore(cmd.Context(), src, args[1], o.engine(cmd))
 		if err == nil && report.Term > 0 {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: this is the backup of a node, but %s is now an embedded store, from which no node starts; to make a node, run: raftcask restore %s NEW-DIR\n",
 				args[1], paths.ShellWord(args[0]))
 		}
-		return copied{verb: "restored", Src: args[0], Dst: args[1], BackupReport: report}, true, err
+		return copied{verb: "restored", Src: src, Dst: args[1], BackupReport: report}, true, err
 	})
+	cmd.Flags().StringVar(&until, "until", "", "restore the generation with this `revision`, or the last one before this time (default: the newest)")
+	return cmd
 }
 
 // copied is the result of backup and restore.

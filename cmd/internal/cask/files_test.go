@@ -1,6 +1,7 @@
 package cask
 
 import (
+	"errors"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -92,7 +93,11 @@ func TestDataAndBackupsAreForTheirOwnerOnly(t *testing.T) {
 			return err
 		}))
 	}
-	must(t, os.Chmod(filepath.Join(backup, "00000001.seg"), 0o644))
+	generations, err := filepath.Glob(filepath.Join(backup, "base-*"))
+	must(t, err)
+	must(t, os.Chmod(generations[0], 0o755))
+	segments, err := filepath.Glob(filepath.Join(generations[0], "*.seg"))
+	must(t, errors.Join(err, os.Chmod(segments[0], 0o644)))
 	for mode, warns := range map[fs.FileMode]bool{0o700: false, 0o755: true} {
 		must(t, os.Chmod(backup, mode))
 		if _, _, stderr := raftcask(t, "backup "+node+" "+backup); strings.Contains(stderr, "chmod -R go= "+backup) != warns {

@@ -9,13 +9,15 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cmd/internal/backup"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/paths"
 )
 
-// find returns the store in a directory, which may also be the data directory of a node.
+// find returns the store in a directory, which may also be the data directory of a node. It returns
+// a backup directory as it is: the engine finds the generations.
 func find(ctx context.Context, dir string) (string, error) {
 	on := cli.ComputerOf(ctx)
 	isDir, err := on.IsDir(dir)
@@ -33,6 +35,13 @@ func find(ctx context.Context, dir string) (string, error) {
 	if !isDir {
 		return "", fmt.Errorf("%s is not a directory", dir)
 	}
+	if backup.HasGenerations(on, dir) {
+		history, err := bitcask.ReadBackups(dir, &bitcask.Options{FS: on.FS})
+		if history != nil && len(history.Logs) > 0 {
+			return "", fmt.Errorf(`%s is a continuous backup, not a store: "raftcask inspect %s" checks it, and shows what it holds`, dir, paths.ShellWord(dir))
+		}
+		return dir, err
+	}
 	below := filepath.Join(datadir.Group(dir), "cask")
 	// A manifest can be found without the permission to list a directory. Salvage also works on a
 	// store that has lost it.
@@ -42,9 +51,6 @@ func find(ctx context.Context, dir string) (string, error) {
 				return place, err
 			}
 		}
-	}
-	if backup.IsContinuous(on, dir) {
-		return "", fmt.Errorf(`%s is a continuous backup, not a store: "raftcask inspect %s" checks it, and shows what it holds`, dir, paths.ShellWord(dir))
 	}
 	return "", fmt.Errorf("%s holds no store: there is neither a MANIFEST nor a segment in it, nor in %s", dir, below)
 }

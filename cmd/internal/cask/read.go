@@ -134,7 +134,7 @@ values in base64. Damage is printed as a line too, and makes the exit code 1.`,
 			} else {
 				err = bitcask.Dump(cmd.Context(), dir, o.engine(cmd), d.record)
 			}
-			if err = errors.Join(err, out.Flush()); err == nil && d.damaged {
+			if err = errors.Join(err, out.Flush()); err == nil && (d.damaged || o.incomplete) {
 				err = cli.ErrReported
 			}
 			return err

@@ -111,7 +111,7 @@ backup:
   continuous: false
   # Public keys of age. Without any, the bucket's backups are not encrypted.
   encryptTo: []
-  # How far back a restore from the bucket must reach, such as 30d. The default is the cluster's last value, at first 7d.
+  # How far back a restore from the bucket or the claim must reach, such as 30d. The default is the last value, at first 7d.
   keep: ""
   # An existing Secret with AWS's variables: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT_URL.
   secretName: ""
@@ -119,7 +119,7 @@ backup:
   serviceAccountName: ""
   # Ask the cloud's metadata service for credentials: the role of the machine, or EKS Pod Identity.
   instanceRole: false
-  # The id of this cluster, if a copy of it has backed up to the same prefix. In any other cluster it has no effect.
+  # The id of this cluster, if another one has backed up to the same prefix, as after a restore. In any other cluster it has no effect.
   owner: ""
   # Further flags of "raftcask backup": [--s3-sse=aws:kms]
   extraArgs: []
@@ -127,7 +127,7 @@ backup:
   extraVolumes: []
   extraVolumeMounts: []
 
-  # Instead of a bucket: an existing PersistentVolumeClaim. With it, a CronJob keeps a backup there up to date.
+  # Instead of a bucket: an existing PersistentVolumeClaim. With it, each run of a CronJob adds a generation there.
   claimName: ""
   # The directory in that claim. A restore renames the old cluster's backup to DIRECTORY.before-NAME.
   directory: raftcask
@@ -146,5 +146,5 @@ restore:
   identitySecretName: ""
   # A revision or a time, as text. The default is the end of the backup.
   until: ""
-  # An until or a from that an earlier restore has used is refused, and so is a moment of an earlier cluster. To allow them, repeat the name here.
+  # An until or a from that an earlier restore has used is refused. To allow it, repeat the name here.
   confirm: ""

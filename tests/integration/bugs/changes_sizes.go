@@ -60,13 +60,13 @@ var sizeChanges = []change{
 	}},
 	// A continuous backup relies on a whole copy whose name a killed run has not synced.
 	{"backup-trusts-unsynced-names", "cmd/internal/backup TestBackupThatGoesOnAfterAKillOutlivesAPowerCut", `nothing can be restored`, edits{
-		{"cmd/internal/backup/destination.go", `err == nil && d.cluster != "" {`, `false {`},
+		{"bitcask/internal/backup/dir.go", `h != nil { // the last run`, `false { // the last run`},
 	}},
 	// A continuous backup appends behind entries that a failed sync has left only in the cache.
 	{"backup-appends-behind-a-hole", "cmd/internal/backup TestBackupThatGoesOnAfterAFailedSyncOutlivesAPowerCut", `a checksum is wrong`, edits{
 		{"cmd/internal/backup/continuous.go", `io.NewSectionReader(w.file, 0, math.MaxInt64)`, `io.NewSectionReader(w.file, 0, 0)`},
 	}},
-	// A backup takes over a copy whose sync has failed, and then removes the good backup.
+	// A backup takes over a copy whose sync has failed.
 	{"backup-trusts-a-failed-sync", "bitcask TestBackupAfterAFailedSyncOutlivesAPowerCut", `a complete backup and a power cut`, edits{
 		{"bitcask/internal/backup/backup.go", `file, 0, meta.Size); err != nil`, `file, 0, 0); err != nil`},
 	}},

@@ -188,9 +188,10 @@ func testBucket(t *testing.T) {
 		first.connect(t, nil)
 		awaitOutput(t, first.kubectl("logs deployment/raftcask-backup"), "backed up")
 	})
+	var cluster string // the latest
 	restoreInPlace := func(t *testing.T, values, state string) {
 		sh(t, "%s", first.upgrade(values))
-		cluster := first.awaitVoters(t, 3).ClusterID
+		cluster = first.awaitVoters(t, 3).ClusterID
 		awaitOutput(t, first.raftcask(0, "get state"), state)
 		first.connect(t, first.keys())
 		awaitOutput(t, first.kubectl("logs deployment/raftcask-backup"), "backed up cluster "+cluster)
@@ -211,12 +212,12 @@ func testBucket(t *testing.T) {
 	first.step(t, "a second restore has every write since the first", planned, func(t *testing.T) {
 		first.stop()
 		sh(t, "%s; %s", endBackup, first.raftcask(0, "set state spoiled"))
-		restoreInPlace(t, "--set-string restore.name=second,restore.until=,restore.from=,restore.identitySecretName=key", "december")
+		restoreInPlace(t, "--set-string restore.name=second,restore.until=,restore.identitySecretName=key,restore.from=s3://backups/prod/"+cluster, "december")
 	})
 	second.step(t, "a restore into another namespace has every write", planned, func(t *testing.T) {
 		first.stop()
 		sh(t, "%s; %s", endBackup, first.helm("uninstall", ""))
-		second.install(t, chart, "new", fmt.Sprintf(values, key, false)+" --set restore.name=first,restore.identitySecretName=key")
+		second.install(t, chart, "new", fmt.Sprintf(values, key, false)+" --set restore.name=first,restore.identitySecretName=key,restore.from=s3://backups/prod/"+cluster)
 		second.awaitVoters(t, 3)
 		second.connect(t, first.keys())
 	})

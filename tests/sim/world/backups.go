@@ -23,9 +23,10 @@ const backupDir = "/desk/backup"
 // backups has the state of the operator's backups.
 type backups struct {
 	// busy is full while a backup runs on full, and for good once the last phase has begun.
-	busy  chan struct{}
-	full  *terminal
-	whole uint64 // the entry of the last complete backup on full; 0 if there is none
+	busy    chan struct{}
+	full    *terminal
+	whole   uint64   // the entry of the last complete backup on full; 0 if there is none
+	earlier []uint64 // the entries of all complete backups on full
 
 	continuous *terminal
 	stop       context.CancelFunc // ends the continuous backup
@@ -114,7 +115,7 @@ func (w *world) awaitLagging(limit time.Duration) *machine {
 
 var upToEntry = regexp.MustCompile(`\nup to entry (\d+):`)
 
-// takeBackup makes an archive, or updates backupDir, and checks the result.
+// takeBackup makes an archive, or adds to backupDir, and checks the result.
 func (w *world) takeBackup(j job, addrs string, archive bool) (backup, error) {
 	b, seen := backup{on: w.backups.full}, w.history.seen()
 	if j.args = []string{"backup", backupDir, "--addr", addrs}; archive {
@@ -133,7 +134,7 @@ func (w *world) takeBackup(j job, addrs string, archive bool) (backup, error) {
 	}
 	b.index = must(strconv.ParseUint(upToEntry.FindStringSubmatch(said)[1], 10, 64))
 	if !archive {
-		w.backups.whole = b.index
+		w.backups.whole, w.backups.earlier = b.index, append(w.backups.earlier, b.index)
 	}
 	err := b.drill()
 	if b.index < seen {
@@ -143,17 +144,19 @@ func (w *world) takeBackup(j job, addrs string, archive bool) (backup, error) {
 	return b, nil
 }
 
-// checkEarlierBackup checks that backupDir has the last complete backup, or a later one.
+// checkEarlierBackup checks that backupDir has all complete backups, and restores one of its moments.
 func (w *world) checkEarlierBackup() error {
 	t := w.backups.full.afterPowerCut()
 	spans, err := t.inspect()
 	if err != nil {
 		return err
 	}
-	if len(spans) != 1 || spans[0].Last.Revision < w.backups.whole {
-		return fmt.Errorf("it had entry %d, and now has %v", w.backups.whole, spans)
+	for _, index := range w.backups.earlier {
+		if !slices.ContainsFunc(spans, func(s span) bool { return s.has(index) }) {
+			return fmt.Errorf("it had entry %d, and now has %v", index, spans)
+		}
 	}
-	return backup{on: t, index: spans[0].Last.Revision}.drill()
+	return backup{on: t, index: spans[rand.IntN(len(spans))].Last.Revision, until: true}.drill()
 }
 
 // inspect verifies backupDir, and returns its moments.
@@ -216,10 +219,10 @@ func (w *world) follow(ctx context.Context) {
 	case e.cut || !strings.Contains(e.stderr, "following node"): // a backup that reaches no node does not begin
 	case e.code != 0 && e.failed:
 	case e.code != 0 && len(signaled) > 0 && strings.Contains(e.stderr, "interrupted before the first whole copy"):
+	case e.code != 0 && len(signaled) > 0 && strings.Contains(e.stderr, "the last writes may be missing"):
+		w.verdict(continuousBackup, "the continuous backup", w.checkContinuous(0))
 	case e.code != 0 || len(signaled) == 0:
 		w.verdict(continuousBackup, "the continuous backup has ended", fmt.Errorf("exit code %d: %s", e.code, e.stderr))
-	case strings.Contains(e.stderr, "the last writes may be missing"):
-		w.verdict(continuousBackup, "the continuous backup", w.checkContinuous(0))
 	default:
 		w.verdict(continuousBackup, "the continuous backup", w.checkContinuous(<-signaled))
 	}

@@ -420,7 +420,7 @@ func (d *disaster) checkOldBackup() error {
 	}
 	t := d.backups.full
 	e := t.do("backup", backupDir, "--addr", d.shuffledAddrs(1))
-	if spans, err := t.inspect(); err != nil || e.code == 0 || spans[0].Last.Revision > d.index {
+	if spans, err := t.inspect(); err != nil || e.code == 0 || spans[len(spans)-1].Last.Revision > d.index {
 		return fmt.Errorf("a backup into the old cluster's directory has exit code %d, and leaves %v: %w", e.code, spans, err)
 	}
 	return nil

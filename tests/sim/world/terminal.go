@@ -64,6 +64,7 @@ func (e ended) err() error {
 
 var changesOfFiles = []simdisk.OpKind{
 	simdisk.OpCreate, simdisk.OpWrite, simdisk.OpSync, simdisk.OpTruncate, simdisk.OpRename, simdisk.OpRemove, simdisk.OpSyncDir, simdisk.OpMkdir,
+	simdisk.OpLink,
 }
 
 // run runs a job. The end of ctx is a SIGTERM. After a cut, the job ends on disks that nobody sees.
@@ -184,6 +185,21 @@ func (m mounts) Rename(from, to string) error {
 		return syscall.EXDEV
 	}
 	return disk.Rename(from, to)
+}
+
+func (m mounts) Link(from, to string) error {
+	disk, from := m.find(from)
+	other, to := m.find(to)
+	if other != disk {
+		return syscall.EXDEV
+	}
+	return disk.Link(from, to)
+}
+
+func (m mounts) SameFile(a, b string) bool {
+	disk, a := m.find(a)
+	other, b := m.find(b)
+	return other == disk && disk.SameFile(a, b)
 }
 
 func (m mounts) List(path string) ([]string, error) {

@@ -61,7 +61,7 @@ type record struct {
 	// clusters that the prefix stood for until then.
 	Since int64    `json:"since_ms,omitempty"`
 	After []string `json:"after,omitempty"`
-	// Seen says where each other cluster's backups ended when this one first wrote after them.
+	// Seen has the other clusters, so that readers find them if the marker is lost.
 	Seen map[string]Point `json:"seen,omitempty"`
 	// Of all records, the one with the highest Claim says which clusters are only Copies.
 	Claim  int      `json:"claim,omitempty"`
@@ -83,7 +83,7 @@ type Cluster struct {
 	place
 	ID    string
 	Bases []Base // oldest first
-	End   Point  // without FindEnd, the log counts only if the prefix has several clusters
+	End   Point  // the log counts only after FindEnd
 
 	record record
 	damage error // why record has only defaults, though the object exists
@@ -125,8 +125,8 @@ func (c *Cluster) FindEnd(ctx context.Context) error {
 // Keep returns the cluster's retention.
 func (c *Cluster) Keep() time.Duration { return cmp.Or(c.record.Keep, DefaultKeep) }
 
-// Since returns the time of the cluster's first backup that is known, in Unix ms.
-func (c *Cluster) Since() int64 { return cmp.Or(c.record.Since, c.Bases[0].Millis) }
+// HasBegun reports whether the cluster's place has its record.
+func (c *Cluster) HasBegun() bool { return c.record.Format != 0 }
 
 // Origin says where the cluster came from, as far as the bucket shows that.
 func (c *Cluster) Origin() string {
@@ -147,13 +147,10 @@ type Prefix struct {
 	// Line has the clusters that the address stands for, the latest first: those that have a whole
 	// copy, and that no owner has declared to be copies.
 	Line []*Cluster
-	// rivals are those of Line that have written in turns.
-	rivals []*Cluster
 }
 
-// readPrefix reads the clusters in a marker. Points in reached save the listing of the log before
-// them.
-func readPrefix(ctx context.Context, source Source, m marker, reached map[string]Point) (*Prefix, error) {
+// readPrefix reads the clusters in a marker.
+func readPrefix(ctx context.Context, source Source, m marker) (*Prefix, error) {
 	var all []*Cluster
 	for ids := slices.Clone(m.Clusters); len(all) < len(ids); {
 		id := ids[len(all)]
@@ -166,18 +163,6 @@ func readPrefix(ctx context.Context, source Source, m marker, reached map[string
 			if IsClusterID(other) && !slices.Contains(ids, other) {
 				ids = append(ids, other)
 			}
-		}
-	}
-	for _, c := range all {
-		if len(all) == 1 || len(c.Bases) == 0 {
-			continue
-		}
-		c.End = c.End.max(reached[c.ID])
-		for _, other := range all {
-			c.End = c.End.max(other.record.Seen[c.ID])
-		}
-		if err := c.FindEnd(ctx); err != nil {
-			return nil, err
 		}
 	}
 	return resolveOwner(all), nil
@@ -197,55 +182,17 @@ func resolveOwner(all []*Cluster) *Prefix {
 			p.Line = append(p.Line, c)
 		}
 	}
-	for _, c := range p.Line {
-		if slices.ContainsFunc(p.Line, func(other *Cluster) bool { return other != c && c.wroteAfter(other) && other.wroteAfter(c) }) {
-			p.rivals = append(p.rivals, c)
-		}
-	}
-	slices.SortStableFunc(p.Line, func(a, b *Cluster) int {
-		switch later := a.wroteAfter(b); {
-		case later == b.wroteAfter(a):
-			return 0
-		case later:
-			return -1
-		}
-		return 1
-	})
 	return p
 }
 
-// wroteAfter reports whether c has written since the other cluster's first backup. It relies on
-// clocks only for backups of release 0.8, which recorded nothing.
-func (c *Cluster) wroteAfter(other *Cluster) bool {
-	if _, seen := c.record.Seen[other.ID]; seen {
-		return true
-	}
-	then, seen := other.record.Seen[c.ID]
-	if seen && then.max(c.End) != then {
-		return true
-	}
-	if seen && other.record.Since != 0 {
-		return false
-	}
-	return c.End.Millis > other.Since()
-}
-
-// current returns the latest cluster, or all that may be it.
-func (p *Prefix) current() []*Cluster {
-	if len(p.rivals) > 0 {
-		return p.rivals
-	}
-	return p.Line[:min(len(p.Line), 1)]
-}
-
-// ambiguity returns the refusal of an address to which clusters have written in turns, or nil.
+// ambiguity returns the refusal of an address that stands for several clusters, or nil.
 func (p *Prefix) ambiguity() error {
-	if len(p.rivals) == 0 {
+	if len(p.Line) < 2 {
 		return nil
 	}
 	var folders []string
 	for _, c := range p.Line {
-		folders = append(folders, fmt.Sprintf("%s (%s, last backup at %s)", c.Address(), c.Origin(), timeOf(c.End.Millis)))
+		folders = append(folders, fmt.Sprintf("%s (%s, last whole copy at %s)", c.Address(), c.Origin(), timeOf(c.Bases[len(c.Bases)-1].Millis)))
 	}
 	return fmt.Errorf(`%w, so a restore needs the address of one folder: %s; "raftcask backup --owner CLUSTER-ID", run for that cluster, settles whose prefix it is`,
 		ErrAmbiguous, strings.Join(folders, ", or "))

@@ -71,11 +71,8 @@ func (w *Writer) look(ctx context.Context) (p *Prefix, own *Cluster, err error) 
 	}
 	m := w.marker
 	m.Clusters = including(m.Clusters, w.cluster)
-	if p, err = readPrefix(ctx, w.store, m, w.reached); err != nil {
+	if p, err = readPrefix(ctx, w.store, m); err != nil {
 		return nil, nil, err
-	}
-	for _, c := range p.All {
-		w.reached[c.ID] = c.End
 	}
 	return p, p.All[slices.Index(m.Clusters, w.cluster)], nil
 }
@@ -101,7 +98,7 @@ func (w *Writer) adopt(ctx context.Context, p *Prefix, own *Cluster) error {
 		}
 		w.lastKeys = x.Keys
 	} else if w.record.Format == 0 {
-		w.inherit(p.current())
+		w.inherit(p.Line)
 	}
 	encrypts := w.to.Fingerprint() != ""
 	if (w.record.Encrypted || w.lastKeys != "") && !encrypts {
@@ -126,13 +123,12 @@ func (w *Writer) inherit(before []*Cluster) {
 	for _, c := range before {
 		r.After, r.Keep = append(r.After, c.ID), max(r.Keep, c.Keep())
 	}
-	if !slices.ContainsFunc(before, func(c *Cluster) bool { return !c.record.Encrypted }) {
+	if slices.ContainsFunc(before, func(c *Cluster) bool { return c.record.Encrypted }) {
 		r.Encrypted = true
 	}
 }
 
-// enroll records that the cluster is alive after all others that have written, and makes its claim.
-// The caller must have just heard from the cluster.
+// enroll writes the record of the cluster, with its claim.
 func (w *Writer) enroll(ctx context.Context, p *Prefix, own *Cluster) error {
 	r := &w.record
 	if r.Seen == nil {
@@ -145,7 +141,7 @@ func (w *Writer) enroll(ctx context.Context, p *Prefix, own *Cluster) error {
 			continue
 		}
 		others, highest = append(others, c.ID), max(highest, c.record.Claim)
-		if w.hasMissed(c) {
+		if _, seen := r.Seen[c.ID]; !seen && len(c.Bases) > 0 {
 			r.Seen[c.ID] = c.End
 		}
 	}
@@ -158,23 +154,17 @@ func (w *Writer) enroll(ctx context.Context, p *Prefix, own *Cluster) error {
 	recordLost := own.record.Format == 0
 	own.record = *r
 	p = resolveOwner(p.All)
-	if err := w.save(ctx, recordLost, slices.Contains(p.Line, own)); err != nil {
+	if err := w.save(ctx, recordLost); err != nil {
 		return err
 	}
 	w.warn(p, own)
 	return nil
 }
 
-// hasMissed reports whether another cluster has backups that the record does not mention.
-func (w *Writer) hasMissed(c *Cluster) bool {
-	_, seen := w.record.Seen[c.ID]
-	return !seen && c.ID != w.cluster && len(c.Bases) > 0
-}
-
 // save writes the record and the marker. It also renews them, so that no lifecycle rule finds them
 // old. The marker has no lock: if two new clusters write it at once, the loser adds itself again
 // after its whole copy.
-func (w *Writer) save(ctx context.Context, recordLost, inLine bool) error {
+func (w *Writer) save(ctx context.Context, recordLost bool) error {
 	text, _ := json.Marshal(w.record) // these types always encode
 	if !recordLost && bytes.Equal(text, w.saved) && time.Since(w.savedAt) < time.Hour && slices.Contains(w.marker.Clusters, w.cluster) {
 		return nil
@@ -187,9 +177,6 @@ func (w *Writer) save(ctx context.Context, recordLost, inLine bool) error {
 	if err != nil {
 		return err
 	}
-	if inLine { // it becomes the last, which release 0.8 restores
-		m.Clusters = slices.DeleteFunc(m.Clusters, func(id string) bool { return id == w.cluster })
-	}
 	m.Format, m.Clusters, m.LockOf = format, including(m.Clusters, w.cluster), cmp.Or(m.LockOf, w.cluster)
 	if m.LockOf == w.cluster {
 		m.Encrypted, m.Keep = w.record.Encrypted, w.record.Keep
@@ -199,16 +186,16 @@ func (w *Writer) save(ctx context.Context, recordLost, inLine bool) error {
 	return err
 }
 
-// warn says so, once, if a restore of the prefix may not take the cluster that its user expects.
+// warn says so, once, if a restore of the prefix will not take this cluster.
 func (w *Writer) warn(p *Prefix, own *Cluster) {
 	var kind, text string
 	switch first := len(own.Bases) == 0; {
 	case len(p.Line) == 0, first && w.record.Claimed:
-	case len(p.rivals) > 0:
+	case len(p.Line) > 1:
 		kind, text = "ambiguous", p.ambiguity().Error()
 	case first:
-		kind, text = "first", fmt.Sprintf("the prefix has the backups of cluster %s, and a restore will now take this cluster, %s, for its successor; "+
-			"if this one is only a copy, delete %s, and back up to another prefix", p.Line[0].ID, w.cluster, w.Address())
+		kind, text = "first", fmt.Sprintf("the prefix also has the backups of cluster %s, so a restore needs the address of one folder; "+
+			"if this cluster is its successor, back up once with --owner %s; if it is only a copy, delete %s, and back up to another prefix", p.Line[0].ID, w.cluster, w.Address())
 	case !slices.Contains(p.Line, own):
 		kind, text = "copy", fmt.Sprintf("the prefix belongs to cluster %s, so only the address %s restores this cluster", p.Line[0].ID, w.Address())
 	}

@@ -46,8 +46,8 @@ type download struct {
 	err  error
 }
 
-// Open returns the clusters below an address, which may also be that of one cluster's place. Line is
-// not empty. Open refuses an ambiguous address.
+// Open returns the clusters below an address, which may also be that of one cluster's place. Line has
+// one cluster: Open refuses an ambiguous address. If there are several, each End includes the log.
 func Open(ctx context.Context, source Source) (*Prefix, error) {
 	m, markerErr := readMarker(ctx, source)
 	if markerErr != nil && !errors.Is(markerErr, errMarker) && !errors.Is(markerErr, s3.ErrArchived) {
@@ -65,14 +65,22 @@ func Open(ctx context.Context, source Source) (*Prefix, error) {
 			return nil, cmp.Or(markerErr, fmt.Errorf("there is no backup: %s is missing", source.Address(markerName)))
 		}
 	}
-	p, err := readPrefix(ctx, source, m, nil)
+	p, err := readPrefix(ctx, source, m)
 	if err != nil {
 		return nil, err
 	}
 	if len(p.Line) == 0 {
 		return nil, errors.New("its first whole copy is not complete")
 	}
-	return p, p.ambiguity()
+	if err := p.ambiguity(); err != nil || len(p.All) == 1 {
+		return p, err
+	}
+	for _, c := range p.All {
+		if err := c.FindEnd(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return p, nil
 }
 
 // Reader returns a Reader whose Logs are not listed yet.

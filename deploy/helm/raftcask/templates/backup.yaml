@@ -7,7 +7,7 @@
 {{- end }}
 {{- if or $backup.bucket $backup.claimName -}}
 {{- if $backup.claimName -}}
-# Brings the backup in the directory {{ $backup.directory }} of the claim's volume up to date.
+# Adds a generation to the directory {{ $backup.directory }} of the claim's volume.
 {{ end -}}
 apiVersion: {{ if $backup.continuous }}apps/v1{{ else }}batch/v1{{ end }}
 kind: {{ if $backup.continuous }}Deployment{{ else }}CronJob{{ end }}

@@ -33,11 +33,12 @@ const (
 	OpWriteBack
 	OpMap   // any Fault makes it fail without effect; the hook does not see reads through the map
 	OpStore // a write through a vfs.Window, which is no system call
+	OpLink
 )
 
 var opNames = [...]string{
 	"none", "create", "open", "read", "write", "sync", "truncate", "preallocate", "rename",
-	"remove", "syncdir", "list", "mkdir", "close", "lock", "size", "write back", "map", "store",
+	"remove", "syncdir", "list", "mkdir", "close", "lock", "size", "write back", "map", "store", "link",
 }
 
 func (k OpKind) String() string {
@@ -52,7 +53,7 @@ type Op struct {
 	Kind OpKind
 	Name string // the file or directory; for a rename: the old name; for an open file: the name it was opened with
 	Seq  int64  // number of the operation; each Faulty counts from 1
-	To   string // the new name of a rename
+	To   string // the new name of a rename or a link
 	Len  int    // bytes of a read or write
 }
 

@@ -26,12 +26,17 @@ func (m *Mem) Free(string) (bytes int64, known bool) {
 	return max(m.limit-m.usedLocked(), 0), m.limit > 0
 }
 
-func (m *Mem) usedLocked() int64 { return m.root.used() }
+func (m *Mem) usedLocked() int64 { return m.root.used(map[*inode]bool{}) }
 
-func (n *inode) used() int64 {
+// used counts a file with several names once.
+func (n *inode) used(seen map[*inode]bool) int64 {
+	if seen[n] {
+		return 0
+	}
+	seen[n] = true
 	sum := wholeSectors(n.data.size)
 	for _, child := range n.entries {
-		sum += child.used()
+		sum += child.used(seen)
 	}
 	return sum
 }
