@@ -225,7 +225,7 @@ func TestRecoverShowsWhetherABackupIsNewerThanTheSurvivor(t *testing.T) {
 	moment := func(args ...string) (revision int, at string) {
 		t.Helper()
 		said := harness.RunCLI(t, time.Minute, args...).String()
-		_, line, _ := strings.Cut(said, "\nmoment ")
+		_, line, _ := strings.Cut(said, map[string]string{"inspect": "\nlatest ", "recover": "\nmoment "}[args[0]])
 		if _, err := fmt.Sscanf(line, " revision %d at %s", &revision, &at); err != nil {
 			t.Fatalf("%v: %s", err, said)
 		}
