@@ -53,6 +53,41 @@ func TestImportKeepsRevisionsVersionsAndLeases(t *testing.T) {
 	run("import", 1, "already has 206")
 }
 
+func TestImportFromABusyEtcdFailsAndCanBeRepeated(t *testing.T) {
+	t.Parallel()
+	ctx, source, n := testContext(t), startEtcd(t), start(t, 1).Nodes[0]
+	must(source.Put(ctx, "balance", "old"))(t)
+	lease := must(source.Grant(ctx, 1000))(t).ID
+	must(source.Put(ctx, "lock", "", clientv3.WithLease(lease)))(t)
+	pauser := harness.DialRedis(t, n.Resp)
+	// importAround makes a change after the import has chosen its revision, and before it has written.
+	importAround := func(change func(), code int, want string) {
+		t.Helper()
+		pauser.Do("CONFIG", "RESETSTAT")
+		pauser.Do("CLIENT", "PAUSE", "600000", "WRITE")
+		running := harness.StartCLI(t, "import", "etcd://"+source.Endpoints()[0], "--exclude", "events/*", "--addr", n.Resp)
+		harness.Eventually(t, testTimeout, "the import has asked for the limit", func() error {
+			if stats := fmt.Sprint(pauser.Do("INFO", "commandstats")); !strings.Contains(stats, "config|get") {
+				return fmt.Errorf("%s", stats)
+			}
+			return nil
+		})
+		change()
+		pauser.Do("CLIENT", "UNPAUSE")
+		if r := must(running.Finish(testTimeout))(t); r.Code != code || !strings.Contains(r.Stdout+r.Stderr, want) {
+			t.Fatalf("%v\nwant exit code %d and %q", r, code, want)
+		}
+	}
+	importAround(func() { must(source.Put(ctx, "balance", "new"))(t) }, 1, `changed the key "balance"`)
+	importAround(func() {
+		must(source.Put(ctx, "events/1", ""))(t)
+		must(source.Revoke(ctx, lease))(t)
+	}, 0, "imported 1 key")
+	if got := must(connect(t, n).Get(ctx, "balance"))(t).Kvs; len(got) != 1 || string(got[0].Value) != "new" {
+		t.Errorf("the cluster has %v", got)
+	}
+}
+
 // sameKeys compares all keys, and the leases that they have.
 func sameKeys(t *testing.T, what string, ours, theirs *clientv3.Client) {
 	t.Helper()

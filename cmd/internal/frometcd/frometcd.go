@@ -12,6 +12,7 @@
 package frometcd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -172,6 +173,9 @@ func (j *job) importAll(ctx context.Context, grace time.Duration) error {
 	revision, _ := j.source.state()
 	err := b.copyAll(ctx)
 	if err == nil {
+		err = j.checkUnchanged(ctx)
+	}
+	if err == nil {
 		err = b.restartLeases(ctx, grace+time.Since(began)) // a verify may follow, and takes about as long
 	}
 	if err == nil {
@@ -180,10 +184,28 @@ func (j *job) importAll(ctx context.Context, grace time.Duration) error {
 	if err != nil {
 		return fmt.Errorf("the import stopped before the end, and the cluster refuses etcd's clients until you run it again: %w", err)
 	}
-	if now, err := j.source.present(ctx); err == nil && now != revision {
-		j.shown.Say("the source has gone on to revision %d meanwhile: those changes are not copied", now)
-	}
 	return nil
+}
+
+// checkUnchanged returns an error if somebody has written to the source since the copied revision.
+// The ends of leases and the keys of --exclude advance the revision too, but are no writes.
+func (j *job) checkUnchanged(ctx context.Context) error {
+	now, err := j.source.present(ctx)
+	s, runs := j.source.(*running)
+	if err != nil || !runs || now == s.revision {
+		return err
+	}
+	return pair(ctx, j.included(s.keysAt(now, mvcc.All().Key)), j.included(s.all()), func(want, got *mvcc.KeyValue) error {
+		if difference(want, got) == "" {
+			return nil
+		}
+		if want == nil {
+			if ended, err := j.hasEnded(ctx, got.Lease); ended || err != nil {
+				return err
+			}
+		}
+		return fmt.Errorf("somebody has changed the key %.200q in etcd meanwhile; stop the writers, or use --follow", cmp.Or(want, got).Key)
+	})
 }
 
 // batch collects the keys and leases of one command.
