@@ -98,7 +98,11 @@ func TestImportCopiesARunningRedis(t *testing.T) {
 		"the type is list in Redis, and string here", `"empty": missing`, `database 9, key "stray": extra`, "12 problems",
 	}, "verify", url, "--exact")
 
-	// A second import mends all that, here for a user who may not DUMP. It names what it cannot take.
+	// A second import names the same keys, and leaves them as they are.
+	run(1, []string{"imported 4 keys", "10 problems", `"large:list": not imported, because the cluster has this key`, "--replace overwrites it"}, "import", url)
+	run(1, []string{"11 problems"}, "verify", url, "--exact")
+
+	// With --replace, it mends all that, here for a user who may not DUMP. It names what it cannot take.
 	source.Do("SET", "", "no name")
 	source.Do("SET", "long", strings.Repeat("x", 300<<10))
 	source.Do("RPUSH", "long:list", "fits", strings.Repeat("x", 300<<10))
@@ -106,7 +110,7 @@ func TestImportCopiesARunningRedis(t *testing.T) {
 	if err := os.WriteFile(password, []byte("p@ss\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	run(1, []string{"imported 14 keys", "3 problems", `key "": `, `key "long": `, `key "long:list": `, "too long"}, "import", "redis://hosted@"+addr, "--redis-password-file", password)
+	run(1, []string{"imported 14 keys", "3 problems", `key "": `, `key "long": `, `key "long:list": `, "too long"}, "import", "redis://hosted@"+addr, "--redis-password-file", password, "--replace")
 	mustAll(t, source, "DEL long long:list")
 	source.Do("DEL", "")
 	run(0, []string{": 13 keys", " 0 problems"}, "verify", "redis://hosted:p%40ss@"+addr+"/0", "--exact")

@@ -14,7 +14,7 @@ func TestCutOverNoticesAProgramThatWasStartedTooEarly(t *testing.T) {
 	t.Parallel()
 	to, source := startWithAPI(t, 1).Nodes[0], startSource(t)
 	mustAll(t, source.Redis, "SET balance 0")
-	move := harness.StartMove(t, "import", source.url(), "--addr", to.Resp)
+	move := harness.StartMove(t, "import", source.url(), "--replace", "--addr", to.Resp)
 	move.Expect(moveReady)
 	keepSending(t, to.Resp, inTurn("SET lock mine PX 600000"))
 	move.Expect("somebody writes to the target")

@@ -32,7 +32,7 @@ func TestSentinelsWorkAsTheyAreSetUp(t *testing.T) {
 		rig.StartRedisAt(t, addr, config, "--sentinel")
 		master.await(t, "PUBSUB CHANNELS", "__sentinel__:hello")
 		args := strings.Fields(strings.ReplaceAll(c.args, "ADDR", addr))
-		n.run(0, "--redis-mode sentinel", append([]string{"import"}, args...)...)
+		n.run(0, "--redis-mode sentinel", append([]string{"import", "--replace"}, args...)...)
 		n.run(0, "1 key", append([]string{"verify", "--exact"}, args...)...)
 		mustAll(t, master.Redis, "DEL jobs")
 		n.run(0, "exported 1 key", append([]string{"export"}, args...)...)

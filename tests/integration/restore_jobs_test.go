@@ -55,12 +55,12 @@ func TestUnconfirmedJobsReturnAfterARestore(t *testing.T) {
 
 	conn := harness.DialRedis(t, live.Resp)
 	talk(t, conn, "RPUSH queue:busy new", "1")
-	o := harness.MustCLI(t, time.Minute, "restore", backup, "--all", "--merge", "--addr", live.Resp)
+	o := harness.RunCLI(t, time.Minute, "restore", backup, "--all", "--merge", "--addr", live.Resp)
 	talk(t, conn, "LLEN queue:busy", "4", "GET queue:retyped", "text", "SELECT 2", "OK", "PERSIST queue:empty", "1")
 	await(live, "0", "queue:busy", "[new a b c]")
 	await(live, "2", "queue:empty", "[a b c]")
-	if !strings.Contains(o.Stderr, "queue:retyped") {
-		t.Errorf("no warning of the job that cannot return: %v", o)
+	if o.Code != 1 || !strings.Contains(o.Stderr, "queue:retyped") {
+		t.Errorf("the job that cannot return does not fail the restore: %v", o)
 	}
 	harness.MustCLI(t, time.Minute, "restore", backup, "--db", "2", "--key", "queue:empty", "--to-db", "3", "--addr", live.Resp)
 	await(live, "3", "queue:empty", "[a b c]")

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 )
@@ -48,7 +49,13 @@ func TestFlushIsUndoneBesideWorkers(t *testing.T) {
 	for _, q := range f.queues {
 		signal(q, syscall.SIGCONT)
 	}
-	f.busy("the restore", f.queues, func() { raftcask("restore", backup, "--all", "--merge") })
+	f.busy("the restore", f.queues, func() {
+		// Strings that the programs have set again cannot be merged, and make the exit code 1.
+		out, _ := exec.CommandContext(t.Context(), binary, "restore", backup, "--all", "--merge", "--addr", addr).CombinedOutput()
+		if !strings.Contains(string(out), "; 0 problems") || strings.Count(string(out), "left out:") != strings.Count(string(out), "strings cannot be merged") {
+			t.Errorf("restore: %s", out)
+		}
+	})
 	f.each("the lost jobs", f.queues, func(q *queueRun) error { return q.await(q.enqueued) })
 	f.each("the end", f.queues, (*queueRun).finish)
 }

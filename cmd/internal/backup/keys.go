@@ -21,6 +21,7 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/redismove"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // keysFlags say which keys "raftcask restore" brings back into a running cluster, and how.
@@ -28,13 +29,14 @@ type keysFlags struct {
 	keys, prefixes              []string
 	from, to                    []int // databases
 	toPrefix                    string
+	exclude                     cli.Exclusions
 	all, replace, merge, dryRun bool
 }
 
 // The first flags select keys, and the others are of use only with one of them.
 var (
 	selectingFlags = []string{"all", "db", "key", "prefix"}
-	placingFlags   = []string{"to-db", "to-prefix", "replace", "merge", "dry-run", "addr"}
+	placingFlags   = []string{"to-db", "to-prefix", "exclude", "replace", "merge", "dry-run", "addr"}
 )
 
 func (k *keysFlags) register(f *pflag.FlagSet) {
@@ -42,6 +44,7 @@ func (k *keysFlags) register(f *pflag.FlagSet) {
 	f.Var(cli.Databases(&k.from), "db", "restore the database with this `number`; may be repeated (default: that in --addr, or 0)")
 	f.StringArrayVar(&k.keys, "key", nil, "restore this `key` into the running cluster; may be repeated")
 	f.StringArrayVar(&k.prefixes, "prefix", nil, "restore the keys that begin with this `text`; may be repeated")
+	f.Var(&k.exclude, "exclude", "leave out the keys that match this `pattern`, such as 'lock:*'; may be repeated")
 	f.Var(cli.Databases(&k.to), "to-db", "write into the database with this `number`; one for each --db (default: the same database)")
 	f.StringVar(&k.toPrefix, "to-prefix", "", "put this `text` before each key")
 	f.BoolVar(&k.replace, "replace", false, "overwrite the keys that exist in the running cluster")
@@ -131,7 +134,7 @@ func (k *keysFlags) bringBack(cmd *cobra.Command, c *cli.Connection, src origin,
 	if _, err := restoreFrom(cmd, src, dir, "", until); err != nil {
 		return fmt.Errorf("nothing was brought back from %s: %w", src.name, err)
 	}
-	to := redismove.Target{Connection: c, Prefix: k.toPrefix, Keep: !k.replace}
+	to := redismove.Target{Connection: c, Prefix: k.toPrefix, Keep: !k.replace, Exclude: &k.exclude}
 	ahead, err := to.ClockAhead(cmd.Context())
 	if err != nil {
 		return fmt.Errorf("nothing was brought back from %s: %w", src.name, err)
@@ -139,13 +142,14 @@ func (k *keysFlags) bringBack(cmd *cobra.Command, c *cli.Connection, src origin,
 	var then atomic.Bool
 	var correctionMillis atomic.Int64 // of the backup: its times lag the time of day by this much
 	options := quiet(cmd.Context())
+	options.FS = unmapped{on.Disk()}
 	options.Now = func() time.Time {
 		if then.Load() {
 			return time.UnixMilli(0) // the store's time is never earlier than that of its last entry
 		}
 		return time.Now().Add(ahead - time.Duration(correctionMillis.Load())*time.Millisecond)
 	}
-	store, err := openWithJobs(cmd, filepath.Join(datadir.Group(dir), "cask"), options)
+	store, lost, err := openWithJobs(cmd.Context(), filepath.Join(datadir.Group(dir), "cask"), options)
 	if err != nil {
 		return err
 	}
@@ -155,7 +159,7 @@ func (k *keysFlags) bringBack(cmd *cobra.Command, c *cli.Connection, src origin,
 		return fmt.Errorf("nothing was brought back from %s: read its clock: %w", src.name, err)
 	}
 	correctionMillis.Store(correction)
-	from := redismove.Selection{Keys: k.keys, Prefixes: k.prefixes, Routes: routes, All: k.all, Merge: k.merge, DryRun: k.dryRun}
+	from := redismove.Selection{Keys: k.keys, Prefixes: k.prefixes, Routes: routes, All: k.all, Merge: k.merge, DryRun: k.dryRun, Lost: lost}
 	from.Ask = func(db int, args []any) client.Result {
 		reply := evaluate(store, db, args)
 		if reply.IsErr() {
@@ -172,6 +176,18 @@ func (k *keysFlags) bringBack(cmd *cobra.Command, c *cli.Connection, src origin,
 		from.Prefixes = []string{""}
 	}
 	return redismove.FromBackup(cmd, from, to)
+}
+
+// unmapped is a disk whose files are read without memory maps. A restore reads each value once, and
+// a map would keep them all in the resident memory of the process.
+type unmapped struct{ vfs.FS }
+
+func (u unmapped) OpenRead(name string) (vfs.File, error) {
+	file, err := u.FS.OpenRead(name)
+	if err != nil {
+		return nil, err
+	}
+	return struct{ vfs.File }{file}, nil
 }
 
 // reach finds a wrong address or password before a long download.

@@ -9,20 +9,20 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/raftcask/raftcask/bitcask"
 	"github.com/raftcask/raftcask/cluster/propose"
+	"github.com/raftcask/raftcask/cmd/internal/redismove"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
 )
 
 // openWithJobs opens the temporary copy of a backup for reading, with the jobs back in their lists.
-func openWithJobs(cmd *cobra.Command, dir string, options *bitcask.Options) (*bitcask.Store, error) {
-	store, err := bitcask.OpenReadOnly(dir, options)
+// lost has the jobs that could not return.
+func openWithJobs(ctx context.Context, dir string, options *bitcask.Options) (store *bitcask.Store, lost []redismove.LostJob, err error) {
+	store, err = bitcask.OpenReadOnly(dir, options)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	versions := map[string]uint64{}
 	err = store.Keys([]byte(keyspace.Deliveries), func(key []byte, it bitcask.Item) error {
@@ -30,20 +30,21 @@ func openWithJobs(cmd *cobra.Command, dir string, options *bitcask.Options) (*bi
 		return nil
 	})
 	if err == nil && len(versions) == 0 {
-		return store, nil
+		return store, nil, nil
 	}
 	if err := errors.Join(err, store.Close()); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	if err := returnJobs(cmd.Context(), dir, redeliver.ReturnAll(versions), sayTo(cmd)); err != nil {
-		return nil, fmt.Errorf("return the unconfirmed jobs to their queues: %w", err)
+	if lost, err = returnJobs(ctx, dir, redeliver.ReturnAll(versions)); err != nil {
+		return nil, nil, fmt.Errorf("return the unconfirmed jobs to their queues: %w", err)
 	}
-	return bitcask.OpenReadOnly(dir, options)
+	store, err = bitcask.OpenReadOnly(dir, options)
+	return store, lost, err
 }
 
 // returnJobs runs the calls at the moment of the backup. A job that cannot return does not stop the
 // restore of the other keys.
-func returnJobs(ctx context.Context, dir string, calls []command.Call, say func(string, ...any)) error {
+func returnJobs(ctx context.Context, dir string, calls []command.Call) (lost []redismove.LostJob, _ error) {
 	options := quiet(ctx)
 	options.Durability = bitcask.Never
 	options.Merge = bitcask.MergePolicy{Disabled: true, ReserveBytes: -1}
@@ -51,19 +52,23 @@ func returnJobs(ctx context.Context, dir string, calls []command.Call, say func(
 	options.Now = func() time.Time { return time.UnixMilli(0) }
 	store, err := bitcask.OpenContext(ctx, dir, options)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	tx := &directTx{ReadTx: propose.NewReadTx(store), store: store}
 	for _, call := range calls {
+		db, queue, err := redeliver.QueueOf(call, store.Get)
+		if err != nil {
+			return nil, errors.Join(err, store.Close())
+		}
 		reply := call.Run(tx, nil)
 		if tx.err != nil {
 			break
 		}
 		if reply.IsErr() {
-			say("an unconfirmed job is left out, because its queue in the backup cannot take it: %s", reply.Text())
+			lost = append(lost, redismove.LostJob{Database: db, Queue: queue, Why: reply.Text()})
 		}
 	}
-	return errors.Join(tx.err, store.Close())
+	return lost, errors.Join(tx.err, store.Close())
 }
 
 // directTx writes straight to a store that nobody else uses.

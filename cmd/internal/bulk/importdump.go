@@ -41,7 +41,7 @@ func (o *options) importDump(cmd *cobra.Command, sdk *client.Client, source stri
 	defer file.close()
 	switch {
 	case file.rdb != nil:
-		return redismove.Import(cmd, file.rdb, o.target(""))
+		return redismove.Import(cmd, file.rdb, o.target(""), o.replace)
 	case o.format == "" && isUsers(file.text):
 		return o.importUsers(cmd, sdk, source, file.text)
 	}
@@ -243,7 +243,7 @@ func (j *job) storePair(ctx context.Context, p pair, d *checkedDump) error {
 // storeBitmap writes an exported value that is too long for one command.
 func (j *job) storeBitmap(ctx context.Context, p pair, withFlags bool) error {
 	// The atomic step comes first, so that a refusal leaves the old value.
-	if err := redismove.SetBitmap(ctx, j.sdk, p.key, string(p.value)); err != nil || !withFlags {
+	if err := redismove.SetBitmap(ctx, j.sdk, p.key, string(p.value), true); err != nil || !withFlags {
 		return err
 	}
 	found, err := j.readWithFlags(ctx, []client.Entry{{Key: p.key}})

@@ -1,10 +1,12 @@
 package redismove
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -25,58 +27,69 @@ type Selection struct {
 	// Keys and Prefixes select the keys in each database of Routes.
 	Keys, Prefixes []string
 	Routes         []Route
-	// All means that the user has not named the databases, so those without keys need no warning.
+	// All means that the user has not named the databases, so those without keys are no problem.
 	All bool
 	// Merge adds the members of a collection to the key that the cluster has. It needs Target.Keep.
 	Merge  bool
 	DryRun bool // nothing is written
+	Lost   []LostJob
+}
+
+// LostJob is an unconfirmed job of the backup that could not return to its queue there.
+type LostJob struct {
+	Database   int
+	Queue, Why string
 }
 
 // Route says into which database of the cluster a database of the backup goes.
 type Route struct{ From, To int }
 
-// errExists means that a key is in the cluster, and Target.Keep protects it.
-var errExists = errors.New("the key exists")
-
-// FromBackup copies the selected keys into the cluster. It ignores the target's own database.
+// FromBackup copies the selected keys into the cluster, and fails unless the cluster then has all of
+// them. It keeps nothing in memory for a key that is done. It ignores the target's own database.
 func FromBackup(cmd *cobra.Command, from Selection, target Target) error {
 	connection := *target.Connection
 	connection.Database, target.Connection = 0, &connection
 	j := &job{cmd: cmd, target: target, began: time.Now()}
 	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string { return "finished " + cli.Counted(j.done.Load(), "key") })
-	result := &Returned{DryRun: from.DryRun, Databases: []ReturnedDatabase{}, Listed: []ReturnedKey{}}
+	for _, lost := range from.Lost {
+		if from.selects(lost.Database, lost.Queue) && !target.Exclude.Match(lost.Queue) {
+			j.report(lost, "an unconfirmed job is left out, because its queue in the backup cannot take it: %s", lost.Why)
+		}
+	}
+	result := &Returned{DryRun: from.DryRun, Databases: []ReturnedDatabase{}}
+	listing := newListing(cmd.OutOrStdout(), target.Output, from.DryRun)
 	var err error
 	found, matched := map[string]bool{}, map[string]bool{}
 	for i := 0; i < len(from.Routes) && err == nil; i++ {
-		r := &restorer{Selection: from, route: from.Routes[i], result: result}
+		r := &restorer{Selection: from, route: from.Routes[i], result: result, listing: listing}
 		err = j.inTarget(r.route.To, func(p *pair) error { return r.run(cmd.Context(), p, found, matched) })
 	}
 	for _, name := range from.Keys {
 		switch {
 		case err != nil || found[name]:
 		case from.hadKey(name):
-			j.shown.Say("warning: key %q has expired since the backup, and is left out", name)
+			j.shown.Say("key %q has expired since the backup", name)
 		default:
 			j.problems.Add(1)
 			j.shown.Say("key %q: the backup does not have it in %s at that moment", name, from.sources())
 		}
 	}
 	if err == nil && len(result.Databases) > 0 {
-		from.warnOfUnmatched(j, result, matched)
+		from.reportUnmatched(cmd.Context(), j, result, matched)
 	}
 	allExpired := err == nil && len(result.Databases) == 0 && from.hadAny(cmd.Context())
-	if allExpired {
-		j.shown.Say("warning: all selected keys have expired since the backup")
+	if allExpired && !target.Exclude.Any() { // otherwise the user may have excluded them all
+		j.shown.Say("all selected keys have expired since the backup")
 	}
 	j.shown.Stop()
 	result.Problems = j.problems.Load()
-	if printErr := target.Print(cmd.OutOrStdout(), result); printErr != nil {
+	if printErr := listing.end(result); printErr != nil {
 		return printErr
 	}
 	switch {
 	case err != nil:
 		return fmt.Errorf("restore stopped before the end; run it again: %w", err)
-	case result.Problems > 0:
+	case result.Problems+result.Kept+result.Leased > 0:
 		return cli.ErrReported
 	case len(result.Databases) == 0 && !allExpired:
 		return fmt.Errorf("the backup has no such keys in %s at that moment; \"raftcask inspect\" shows its databases", from.sources())
@@ -84,19 +97,29 @@ func FromBackup(cmd *cobra.Command, from Selection, target Target) error {
 	return nil
 }
 
+// selects reports whether a key of the backup is selected.
+func (s Selection) selects(db int, name string) bool {
+	inDatabase := slices.ContainsFunc(s.Routes, func(route Route) bool { return route.From == db })
+	return inDatabase && (slices.Contains(s.Keys, name) || hasAnyPrefix(name, s.Prefixes))
+}
+
+func hasAnyPrefix(name string, prefixes []string) bool {
+	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+}
+
 // hadKey reports whether a key existed at the moment of the backup.
-func (s *Selection) hadKey(name string) bool {
+func (s Selection) hadKey(name string) bool {
 	return slices.ContainsFunc(s.Routes, func(route Route) bool {
 		return number(s.AskThen(route.From, []any{"EXISTS", name}).Value) > 0
 	})
 }
 
 // hadAny reports whether any selected key existed at the moment of the backup.
-func (s *Selection) hadAny(ctx context.Context) bool {
+func (s Selection) hadAny(ctx context.Context) bool {
 	for _, route := range s.Routes {
 		for _, prefix := range s.Prefixes {
-			err := backupServer(s.AskThen, route.From).scan(ctx, literal.Replace(prefix)+"*", func([]string) error { return errExists })
-			if errors.Is(err, errExists) {
+			err := backupServer(s.AskThen, route.From).scan(ctx, literal.Replace(prefix)+"*", func([]string) error { return errEnough })
+			if errors.Is(err, errEnough) {
 				return true
 			}
 		}
@@ -104,21 +127,26 @@ func (s *Selection) hadAny(ctx context.Context) bool {
 	return slices.ContainsFunc(s.Keys, s.hadKey)
 }
 
-// warnOfUnmatched names the prefixes and databases that have selected nothing, while others have.
-func (s *Selection) warnOfUnmatched(j *job, result *Returned, matched map[string]bool) {
+// reportUnmatched names the prefixes and databases that have selected nothing, while others have.
+// The user has probably mistyped them, unless their keys have expired since the backup.
+func (s Selection) reportUnmatched(ctx context.Context, j *job, result *Returned, matched map[string]bool) {
 	for _, prefix := range s.Prefixes {
-		if prefix != "" && !matched[prefix] {
-			j.shown.Say("warning: the backup has no key with the prefix %q in %s at that moment", prefix, s.sources())
+		one := Selection{AskThen: s.AskThen, Routes: s.Routes, Prefixes: []string{prefix}}
+		if prefix != "" && !matched[prefix] && !one.hadAny(ctx) {
+			j.report(prefix, "the backup has no key with the prefix %q in %s at that moment", prefix, s.sources())
 		}
 	}
 	for _, route := range s.Routes {
-		if !s.All && !slices.ContainsFunc(result.Databases, func(db ReturnedDatabase) bool { return db.From == route.From }) {
-			j.shown.Say("warning: the backup has no such keys in database %d at that moment", route.From)
+		one := s
+		one.Routes = []Route{route}
+		hasKeys := slices.ContainsFunc(result.Databases, func(db ReturnedDatabase) bool { return db.From == route.From })
+		if !s.All && !hasKeys && !one.hadAny(ctx) {
+			j.report(route, "the backup has no such keys in database %d at that moment", route.From)
 		}
 	}
 }
 
-func (s *Selection) sources() string {
+func (s Selection) sources() string {
 	if len(s.Routes) == 1 {
 		return fmt.Sprint("database ", s.Routes[0].From)
 	}
@@ -129,73 +157,74 @@ func (s *Selection) sources() string {
 type restorer struct {
 	Selection
 	*pair
-	route  Route
-	result *Returned
-	// drafted has the draftStem of each collection that is copied through a draft, if at all.
-	drafted map[string]bool
+	route   Route
+	result  *Returned
+	listing *listing
+	// drafts has the temporary keys that interrupted restores have left in the cluster, by their
+	// stems. It is nil until a key may have one.
+	drafts map[string][]string
 }
 
 // run notes in found which of the keys that were named the database has, and in matched which
 // prefixes.
-func (r *restorer) run(ctx context.Context, p *pair, found, matched map[string]bool) (err error) {
+func (r *restorer) run(ctx context.Context, p *pair, found, matched map[string]bool) error {
 	r.pair = p
 	r.number, r.from = r.route.From, backupServer(r.Ask, r.route.From)
-	r.drafted = map[string]bool{}
-	seen, before := map[string]bool{}, r.result.Keys
-	defer func() {
-		if len(seen) > 0 {
-			r.result.Databases = append(r.result.Databases, ReturnedDatabase{r.route.From, r.route.To, r.result.Keys - before})
+	before := r.result.Keys
+	// Queues come last, in a second pass. A running worker takes a job at once, and RQ and BullMQ
+	// drop a job whose hash is missing.
+	var hasKeys, hasQueues bool
+	err := r.eachSelected(ctx, found, matched, func(names []string) error {
+		others := slices.DeleteFunc(slices.Clone(names), r.isQueue)
+		hasKeys = hasKeys || len(names) > 0
+		hasQueues = hasQueues || len(others) < len(names)
+		return r.bringBack(ctx, others)
+	})
+	if err == nil && hasQueues {
+		err = r.eachSelected(ctx, found, matched, func(names []string) error {
+			return r.bringBack(ctx, slices.DeleteFunc(names, func(name string) bool { return !r.isQueue(name) }))
+		})
+	}
+	if hasKeys {
+		r.result.Databases = append(r.result.Databases, ReturnedDatabase{r.route.From, r.route.To, r.result.Keys - before})
+	}
+	return err
+}
+
+// eachSelected passes each selected key to visit once, even if several flags select it: the first
+// of them counts. The backup does not change, so a scan of it repeats no key.
+func (r *restorer) eachSelected(ctx context.Context, found, matched map[string]bool, visit func(names []string) error) error {
+	named := map[string]bool{}
+	for _, name := range r.Keys {
+		if named[name] || r.isGone(name) {
+			continue
 		}
-	}()
-	// Queues come last. A running worker takes a job at once, and RQ and BullMQ drop a job whose
-	// hash is missing.
-	var queues []*key
-	work := func(names []string) error {
-		var fresh []string
-		for _, name := range names {
-			if !seen[name] && !r.isGone(name) {
-				seen[name], fresh = true, append(fresh, name)
-			}
+		named[name], found[name] = true, true
+		if r.target.Exclude.Match(name) {
+			continue
 		}
-		keys, err := r.describe(ctx, fresh)
+		if err := visit([]string{name}); err != nil {
+			return err
+		}
+	}
+	for i, prefix := range r.Prefixes {
+		isPassedOver := func(name string) bool {
+			return named[name] || hasAnyPrefix(name, r.Prefixes[:i]) || r.target.Exclude.Match(name) || r.isGone(name)
+		}
+		err := r.from.scan(ctx, literal.Replace(prefix)+"*", func(names []string) error {
+			matched[prefix] = true
+			return visit(slices.DeleteFunc(names, isPassedOver))
+		})
 		if err != nil {
 			return err
 		}
-		var others []*key
-		for _, k := range keys {
-			if k.kind != "string" && k.bytes > maxDumpBytes {
-				r.drafted[k.draftStem()] = true
-			}
-			if k.kind == "list" || k.kind == "zset" || k.kind == "stream" {
-				queues = append(queues, k)
-			} else {
-				others = append(others, k)
-			}
-		}
-		return r.bringBack(ctx, others)
 	}
-	for _, name := range r.Keys {
-		if err == nil && !r.isGone(name) {
-			found[name], err = true, work([]string{name})
-		}
-	}
-	for _, prefix := range r.Prefixes {
-		if err == nil {
-			err = r.from.scan(ctx, literal.Replace(prefix)+"*", func(names []string) error {
-				matched[prefix] = matched[prefix] || len(names) > 0
-				return work(names)
-			})
-		}
-	}
-	for page := range slices.Chunk(queues, scanCount) {
-		if err == nil {
-			err = r.bringBack(ctx, page)
-		}
-	}
-	if err != nil {
-		return err
-	}
-	return r.removeDrafts(ctx)
+	return nil
+}
+
+func (r *restorer) isQueue(name string) bool {
+	kind := r.Ask(r.route.From, []any{"TYPE", name}).Value
+	return kind == "list" || kind == "zset" || kind == "stream"
 }
 
 // backupServer answers from one database of the backup.
@@ -225,89 +254,147 @@ func (r *restorer) isGone(name string) bool {
 }
 
 // bringBack copies a page of keys.
-func (r *restorer) bringBack(ctx context.Context, keys []*key) error {
+func (r *restorer) bringBack(ctx context.Context, names []string) error {
+	keys, err := r.describe(ctx, names)
+	for len(keys) > 0 && err == nil {
+		n := fitting(keys)
+		err, keys = r.bringBackBatch(ctx, keys[:n]), keys[n:]
+	}
+	return cmp.Or(err, r.listing.err)
+}
+
+func (r *restorer) bringBackBatch(ctx context.Context, keys []*key) error {
 	var asked []command
 	for _, k := range keys {
 		asked = append(asked, command{"EXISTS", k.stored})
 	}
 	exists, err := r.to(ctx, asked...)
-	var plain []*key
+	var plain, existing []*key
 	for i := 0; i < len(keys) && err == nil; i++ {
 		k, live := keys[i], number(exists[i].Value) > 0
-		switch flags, leased := r.attributes(ctx, k); {
-		case leased:
+		switch a := r.attributesOf(ctx, k); {
+		case a.leased:
 			r.note(k, actionLeased, "it belongs to a lease, whose holder must set it again")
 		case exists[i].Err != nil && (r.DryRun || r.Merge):
 			err = r.conclude(k, exists[i].Err)
-		case live && r.target.Keep:
-			err = r.finishCopy(ctx, k, errExists)
-		case flags != "0" && r.route.To != 0:
+		case a.flags != "" && r.route.To != 0:
 			err = r.conclude(k, problem("it has flags of Consul's API, which exist only in database 0: use --to-prefix instead"))
+		case live && r.target.Keep:
+			existing = append(existing, k)
 		case r.DryRun && live:
 			r.note(k, actionReplaced, "")
 		case r.DryRun:
 			r.note(k, actionRestored, "")
-		case flags != "0":
-			err = r.finishCopy(ctx, k, r.copyWithFlags(ctx, k, flags))
+		case a.flags != "":
+			err = r.finishCopy(ctx, k, r.copyWithFlags(ctx, k, a.flags))
 		default:
 			plain = append(plain, k)
 		}
+		if err == nil && k.kind != "string" && k.bytes > maxDumpBytes {
+			err = r.removeDrafts(ctx, k)
+		}
 	}
-	for ; len(plain) > 0 && err == nil; plain = plain[fitting(plain):] {
-		err = r.copyBatch(ctx, plain[:fitting(plain)])
+	if err == nil {
+		err = r.copyBatch(ctx, plain)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return r.finishExisting(ctx, existing)
 }
 
 func (r *restorer) copyBatch(ctx context.Context, keys []*key) error {
 	var rest []*key
 	err := repeated(ctx, func() (err error) { rest, err = r.restore(ctx, keys); return err })
 	for i := 0; i < len(keys) && err == nil; i++ {
+		k, inPages := keys[i], slices.Contains(rest, keys[i])
 		var failed error
-		if k := keys[i]; slices.Contains(rest, k) {
+		if inPages {
 			failed = r.copyPages(ctx, k)
-			if k.kind != "string" {
-				r.drafted[k.draftStem()] = true
-			}
 		}
-		err = r.finishCopy(ctx, keys[i], failed)
+		err = r.finishCopy(ctx, k, failed)
+		if err == nil && inPages && k.kind != "string" {
+			err = r.removeDrafts(ctx, k)
+		}
 	}
 	return err
 }
 
 // finishCopy notes how the copy of a key has ended. A client may create the key at any time, so
-// each way to copy can end in errExists.
+// each way to copy can end in ErrExists.
 func (r *restorer) finishCopy(ctx context.Context, k *key, err error) error {
-	switch {
-	case err == nil:
-		r.note(k, actionRestored, "")
-	case errors.Is(err, errExists) && r.Merge:
-		err = r.merge(ctx, k)
-	case errors.Is(err, errExists):
-		r.note(k, actionKept, "it exists in the cluster")
-		err = nil
+	if errors.Is(err, ErrExists) {
+		return r.finishExisting(ctx, []*key{k})
 	}
+	if err == nil {
+		r.note(k, actionRestored, "")
+	}
+	return r.finish(k, err)
+}
+
+// finishExisting deals with keys that the cluster has, and must keep. One that is equal to the
+// backup's counts as restored, so that an interrupted restore can be repeated.
+func (r *restorer) finishExisting(ctx context.Context, keys []*key) error {
+	found, err := r.unequal(ctx, keys)
+	if err == nil {
+		err = r.compareAttributes(ctx, keys, found)
+	}
+	for i := 0; i < len(keys) && err == nil; i++ {
+		k, outcome := keys[i], found[keys[i]]
+		switch {
+		case outcome == nil:
+			r.note(k, actionEqual, "")
+		case isProblem(outcome) && r.Merge:
+			outcome = r.merge(ctx, k)
+		case isMismatch(outcome):
+			r.note(k, actionKept, "it differs in the cluster")
+			outcome = nil
+		case isProblem(outcome):
+			outcome = fmt.Errorf("it exists in the cluster, and could not be compared: %w", outcome)
+		}
+		err = r.finish(k, outcome)
+	}
+	return err
+}
+
+// compareAttributes adds to found the keys that differ only in their flags, or that a lease holds
+// in the cluster.
+func (r *restorer) compareAttributes(ctx context.Context, keys []*key, found map[*key]error) error {
+	var equal []*key
+	var asked []command
+	for _, k := range keys {
+		if found[k] == nil && r.route.To == 0 {
+			equal, asked = append(equal, k), append(asked, attributesCommand(k.stored))
+		}
+	}
+	answers, err := r.to(ctx, asked...)
+	for i, answer := range answers {
+		if k := equal[i]; attributesIn(answer.Value) != r.attributesOf(ctx, k) {
+			found[k] = cmp.Or(answer.Err, error(mismatch{"different: the flags or the lease"}))
+		}
+	}
+	return err
+}
+
+// finish is conclude for a key that may have expired in the backup meanwhile.
+func (r *restorer) finish(k *key, err error) error {
 	if isProblem(err) && r.isGone(k.name) {
 		err = errGone
 	}
 	return r.conclude(k, err)
 }
 
-// attributes returns the flags that Consul's API has given a key, and whether a lease holds it.
-func (p *pair) attributes(ctx context.Context, k *key) (flags string, leased bool) {
-	if p.number != 0 {
-		return "0", false
+// attributesOf returns the attributes of a key in the backup.
+func (r *restorer) attributesOf(ctx context.Context, k *key) attributes {
+	if r.number != 0 {
+		return attributes{}
 	}
-	answer, err := p.from.one(ctx, "CONSUL", "GET", k.name)
-	if err != nil { // the backup is from before feature level 1
-		return "0", false
-	}
-	entry := at(at(answer, 1), 0)
-	return fmt.Sprint(at(entry, 4)), text(at(entry, 6)) != ""
+	answer, _ := r.from.one(ctx, attributesCommand(k.name)...) // a backup from before feature level 1 refuses
+	return attributesIn(answer)
 }
 
 // copyWithFlags writes a value, its flags and its expiry in one step, because the next restore
-// skips a key that exists.
+// leaves a key that exists as it is.
 func (p *pair) copyWithFlags(ctx context.Context, k *key, flags string) error {
 	value, err := p.readString(ctx, k)
 	switch {
@@ -320,14 +407,14 @@ func (p *pair) copyWithFlags(ctx context.Context, k *key, flags string) error {
 		}
 		answer, err := p.to.one(ctx, "CONSUL", "WRITE", verb, k.stored, value, flags, 0, "")
 		if err == nil && len(list(at(answer, 1))) > 0 {
-			return errExists
+			return ErrExists
 		}
 		return err
 	}
 	_, err = p.sdk.Transact(ctx, func(s *client.Snapshot, batch *client.Batch) error {
 		if p.target.Keep {
 			if _, err := s.Get(k.stored); err == nil || refusedWith(err, "WRONGTYPE") {
-				return errExists
+				return ErrExists
 			} else if !errors.Is(err, client.ErrNotFound) {
 				return err
 			}
@@ -339,20 +426,31 @@ func (p *pair) copyWithFlags(ctx context.Context, k *key, flags string) error {
 	return err
 }
 
-// removeDrafts deletes the temporary keys that an interrupted restore has left of this run's keys.
-// Their names are random, so that two runs never write to the same one.
-func (r *restorer) removeDrafts(ctx context.Context) error {
-	if len(r.drafted) == 0 || r.DryRun {
+// removeDrafts deletes the temporary keys that interrupted restores have left of a key. Their names
+// are random, so that two runs never write to the same one.
+func (r *restorer) removeDrafts(ctx context.Context, k *key) error {
+	if r.DryRun {
 		return nil
 	}
-	return unlessProblem(r.to.scan(ctx, "*"+draftInfix+"*", func(names []string) error { // the user may not be allowed to
-		var commands []command
-		for _, name := range names {
-			if stem, isDraft := stemOfDraft(name); isDraft && r.drafted[stem] {
-				commands = append(commands, command{"DEL", name})
+	if r.drafts == nil {
+		r.drafts = map[string][]string{}
+		err := r.to.scan(ctx, "*"+draftInfix+"*", func(names []string) error {
+			for _, name := range names {
+				if stem, isDraft := stemOfDraft(name); isDraft {
+					r.drafts[stem] = append(r.drafts[stem], name)
+				}
 			}
+			return nil
+		})
+		if unlessProblem(err) != nil { // the user may not be allowed to scan
+			return err
 		}
-		_, err := r.to(ctx, commands...)
-		return err
-	}))
+	}
+	var commands []command
+	for _, name := range r.drafts[k.draftStem()] {
+		commands = append(commands, command{"DEL", name})
+	}
+	delete(r.drafts, k.draftStem())
+	_, err := r.to(ctx, commands...)
+	return err
 }

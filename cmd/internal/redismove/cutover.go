@@ -320,10 +320,14 @@ func (s *session) copyLibraries(ctx context.Context) error {
 	err = s.job.eachLibrary(ctx, func(ctx context.Context, to server, name, code string) error {
 		old := ours[name]
 		delete(ours, name)
-		if old == code {
-			return nil
+		if old != code {
+			replace := s.Replace || s.whole() || s.libraries[name]
+			if err := s.job.importLibrary(ctx, to, name, code, replace); err != nil {
+				return err
+			}
 		}
-		return s.job.importLibrary(ctx, to, name, code)
+		s.libraries[name] = true
+		return nil
 	})
 	if err != nil {
 		return err

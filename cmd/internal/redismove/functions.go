@@ -66,18 +66,24 @@ func (j *job) eachLibrary(ctx context.Context, work func(ctx context.Context, to
 	})
 }
 
-func (j *job) importLibrary(ctx context.Context, to server, name, code string) error {
-	if j.target.Prefix != "" { // the cluster takes several servers, and libraries have no prefix
-		ours, err := to.libraries(ctx, "LIBRARYNAME", name)
-		if err != nil {
+// importLibrary loads a library. It overwrites other code only if replace is set. With a prefix it
+// never does: the cluster then takes several servers, and libraries have no prefix.
+func (j *job) importLibrary(ctx context.Context, to server, name, code string, replace bool) error {
+	err := repeated(ctx, func() error {
+		if replace && j.target.Prefix == "" {
+			_, err := to.one(ctx, "FUNCTION", "LOAD", "REPLACE", code)
 			return err
 		}
-		if other, found := ours[name]; found && other != code {
-			return problem("left out: the cluster has other code under this name")
+		ours, err := to.libraries(ctx, "LIBRARYNAME", name)
+		switch other, found := ours[name]; {
+		case err != nil, found && other == code:
+			return err
+		case found && j.target.Prefix != "":
+			return problem("left out: the cluster has other code under this name; FUNCTION DELETE makes room for it")
+		case found:
+			return problem("left out: the target has other code under this name; --replace overwrites it")
 		}
-	}
-	err := repeated(ctx, func() error {
-		_, err := to.one(ctx, "FUNCTION", "LOAD", "REPLACE", code)
+		_, err = to.one(ctx, "FUNCTION", "LOAD", code)
 		return err
 	})
 	if err == nil {

@@ -27,34 +27,49 @@ const (
 	draftInfix = ":raftcask-import:"
 )
 
-// Import copies the keys and the libraries of a source into the cluster.
-func Import(cmd *cobra.Command, from Source, target Target) error {
+// Import copies the keys and the libraries of a source into the cluster. Unless replace is set,
+// those that the cluster has stay, and are a problem if they differ.
+func Import(cmd *cobra.Command, from Source, target Target, replace bool) error {
+	target.Keep = !replace
 	j, err := from.begin(cmd, target, Summary{did: "imported"})
 	if err != nil {
 		return err
 	}
 	err = j.advise(cmd.Context())
 	if err == nil {
-		err = j.eachLibrary(cmd.Context(), j.importLibrary)
+		err = j.eachLibrary(cmd.Context(), func(ctx context.Context, to server, name, code string) error {
+			return j.importLibrary(ctx, to, name, code, replace)
+		})
 	}
 	if err == nil {
 		err = j.reader.eachBatch(importBatch)
 	}
+	if err == nil && j.source != nil {
+		err = j.checkCopy()
+	}
 	return j.end(err, func() cli.Result { return j.sum })
 }
 
-func importBatch(ctx context.Context, p *pair, keys []*key) error {
-	var rest []*key
+func importBatch(ctx context.Context, p *pair, keys []*key) (err error) {
+	var rest, existing []*key
+	if p.target.Keep {
+		if keys, existing, err = p.splitExisting(ctx, keys); err != nil {
+			return err
+		}
+	}
 	if err := repeated(ctx, func() (err error) { rest, err = p.restore(ctx, keys); return err }); err != nil {
 		return err
 	}
 	p.done.Add(int64(len(keys) - len(rest)))
 	for _, k := range rest {
-		if err := p.conclude(k, p.copyPages(ctx, k)); err != nil {
+		outcome := p.copyPages(ctx, k)
+		if errors.Is(outcome, ErrExists) {
+			existing = append(existing, k)
+		} else if err := p.conclude(k, outcome); err != nil {
 			return err
 		}
 	}
-	return nil
+	return p.concludeExisting(ctx, existing)
 }
 
 // restore copies the keys that one command can write, and returns the others.
@@ -174,7 +189,7 @@ func (p *pair) copyThrough(ctx context.Context, k *key, d *draft) (err error) {
 	if isProblem(err) && p.hasEnded(ctx, k) {
 		err = errGone
 	}
-	if err != nil && d.begun && (isProblem(err) || errors.Is(err, errGone) || errors.Is(err, errExists)) {
+	if err != nil && d.begun && (isProblem(err) || errors.Is(err, errGone) || errors.Is(err, ErrExists)) {
 		_, _ = p.to.one(ctx, "DEL", d.name) // otherwise it expires
 	}
 	return err
@@ -202,7 +217,7 @@ func (p *pair) copyString(ctx context.Context, k *key) error {
 		return p.copyBitmap(ctx, k, value)
 	}
 	if err == nil && answer == nil {
-		return errExists
+		return ErrExists
 	}
 	return err
 }
@@ -339,7 +354,7 @@ func (d *draft) publish(ctx context.Context, k *key, keep bool) error {
 	}
 	answer, err := d.to.one(ctx, rename, d.name, k.stored)
 	if answer == int64(0) {
-		return errExists
+		return ErrExists
 	}
 	return err
 }

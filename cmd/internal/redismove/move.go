@@ -41,7 +41,9 @@ func Follow(cmd *cobra.Command, flags *Flags, url string, target Target, how Mov
 	if err != nil {
 		return err
 	}
-	target.chooseDatabase(cmd, from.options.DB)
+	if err := target.chooseDatabase(cmd, from.options.DB); err != nil {
+		return err
+	}
 	m := &move{Moving: how, cmd: cmd, did: "imported", template: *from, target: target, seeds: []string{from.options.Addr}}
 	m.url, m.server, m.redis = url, *from, newInstallation(flags)
 	return m.run()
@@ -58,7 +60,9 @@ func Export(cmd *cobra.Command, flags *Flags, url string, cluster Target, how Mo
 		return err
 	}
 	server, to, connection := *from, from.options, *cluster.Connection
-	cluster.chooseDatabase(cmd, to.DB)
+	if err := cluster.chooseDatabase(cmd, to.DB); err != nil {
+		return err
+	}
 	from.options.DB, connection.Database = cluster.databaseFor(to.DB), to.DB
 	from.options.Username, from.options.Password, from.options.TLSConfig = login.Username, login.Password, login.TLS
 	from.options.CredentialsProvider = nil // it has the login for Redis
@@ -84,6 +88,10 @@ type move struct {
 	shown    *cli.Progress
 	status   atomic.Pointer[func() string]
 
+	// libraries has the names under which the target has had the source's code. The move keeps
+	// these up to date, even in a target that is not all its own.
+	libraries map[string]bool
+
 	// skip is the number of addresses to pass over. A node that is cut off accepts connections.
 	skip int
 
@@ -107,6 +115,7 @@ func (m *move) run() error {
 	if m.cmd.Flags().Changed("db") && !m.template.named { // --db 0 must not let the move delete in all databases
 		return errUnnamed
 	}
+	m.libraries = map[string]bool{}
 	ctx, began := m.cmd.Context(), time.Now()
 	if m.Follow {
 		var cancel func()

@@ -11,7 +11,9 @@
 // import moves a string with GET and SET, and a small collection with DUMP and RESTORE. It copies
 // all others a page at a time into a temporary key, which it renames at the end. That also serves
 // if one side refuses DUMP or RESTORE, as some hosted services do, or if a later Redis has a new
-// form of payload. Either way a key is replaced in one step, so an import can be repeated.
+// form of payload. Either way a key appears in one step, so an import can be repeated. Unless the
+// user asks to replace keys, one that the cluster has is only compared. The import of a server ends
+// with a comparison of all keys (existing.go).
 //
 // Neither reports a success on doubt. They refuse a server that says that its data may be old or
 // incomplete, and look again at the end (state.go). What a server does not tell counts as a
@@ -30,6 +32,7 @@ import (
 	"io"
 	"slices"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -134,6 +137,23 @@ type job struct {
 
 	done, problems, gone atomic.Int64
 	members              atomic.Int64 // of the keys that take several steps
+	compared             atomic.Int64 // by checkCopy
+	reported             sync.Map     // the subjects of the first maxReported problems
+}
+
+// maxReported bounds the memory for the subjects of problems. A later one may be named twice.
+const maxReported = 100_000
+
+// report counts and prints a problem, once for each subject, although an import reads its source
+// twice. The subject is the place of a key, or the number of a database.
+func (j *job) report(subject any, format string, args ...any) {
+	if _, known := j.reported.Load(subject); known {
+		return
+	}
+	if j.problems.Add(1) <= maxReported {
+		j.reported.Store(subject, nil)
+	}
+	j.shown.Say(format, args...)
 }
 
 // nodes returns the servers of the source. A file and a backup have none.
@@ -152,10 +172,12 @@ type Server struct {
 
 func (s Server) begin(cmd *cobra.Command, target Target, sum Summary) (*job, error) {
 	source, err := s.Flags.connect(cmd.Context(), s.URL, target)
+	if err == nil {
+		err = target.chooseDatabase(cmd, source.options.DB)
+	}
 	if err != nil {
 		return nil, err
 	}
-	target.chooseDatabase(cmd, source.options.DB)
 	j := &job{cmd: cmd, source: source, target: target, sum: sum, began: time.Now()}
 	j.reader = serverReader{j}
 	var total int64
@@ -165,6 +187,9 @@ func (s Server) begin(cmd *cobra.Command, target Target, sum Summary) (*job, err
 		}
 	}
 	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string {
+		if compared := j.compared.Load(); compared > 0 {
+			return fmt.Sprintf("compared %d of about %d keys", compared, total)
+		}
 		return fmt.Sprintf("%s %d of about %d keys; %d members read in pages", sum.did, j.done.Load(), total, j.members.Load())
 	})
 	if source.options.Addr != source.given {
@@ -271,8 +296,7 @@ func (j *job) leavesOut(database int, keys int64) bool {
 	if j.target.databaseFor(database) < input.Databases {
 		return false
 	}
-	j.problems.Add(1)
-	j.shown.Say("left out: the %s of database %d: a cluster has the databases 0 to %d", cli.Counted(keys, "key"), database, input.Databases-1)
+	j.report(database, "left out: the %s of database %d: a cluster has the databases 0 to %d", cli.Counted(keys, "key"), database, input.Databases-1)
 	return true
 }
 
@@ -317,7 +341,7 @@ type key struct {
 	expireAt int64 // expires as a Unix time in milliseconds, if it is distant or from a file
 }
 
-// describe returns the keys that exist and have one of our types.
+// describe returns the keys that exist, have one of our types, and can be copied whole.
 func (p *pair) describe(ctx context.Context, names []string) ([]*key, error) {
 	var commands []command
 	for _, name := range names {
@@ -353,7 +377,10 @@ func (p *pair) describe(ctx context.Context, names []string) ([]*key, error) {
 	if err := p.readDistantTimes(ctx, keys...); err != nil {
 		return nil, err
 	}
-	return keys, p.guessSizes(ctx, keys)
+	if err := p.guessSizes(ctx, keys); err != nil {
+		return nil, err
+	}
+	return p.withoutAttributed(ctx, keys)
 }
 
 // guessSizes gives a size to the keys for which MEMORY USAGE has given none, by their lengths. It
@@ -394,8 +421,7 @@ func (p *pair) conclude(k *key, err error) error {
 	case !isProblem(err):
 		return err
 	default:
-		p.problems.Add(1)
-		p.shown.Say("database %d, key %.1000q: %v", p.number, k.name, err)
+		p.report(place{p.number, k.name}, "database %d, key %.1000q: %v", p.number, k.name, err)
 	}
 	return nil
 }

@@ -448,7 +448,7 @@ func (s *session) collect(ctx context.Context, work tasks, all bool) error {
 		ours, err = s.ours.take(ctx, all)
 	}
 	if name, found := s.undone.unexplained(theirs); found && err == nil {
-		s.shown.Say("warning: somebody writes to the target, for instance the key %.100q. Until the cut-over, such writes are undone", name)
+		err = s.foundWriter(ctx, name)
 	}
 	s.failures.takeInto(work)
 	if err != nil || len(work)+len(theirs)+len(ours) == 0 {
@@ -464,6 +464,21 @@ func (s *session) collect(ctx context.Context, work tasks, all bool) error {
 		}
 	}
 	return err
+}
+
+// foundWriter ends the move, unless the user has allowed it to replace the target's data. It
+// releases the target, so that the next run deletes nothing unasked either.
+func (s *session) foundWriter(ctx context.Context, name string) error {
+	found := fmt.Sprintf("somebody writes to the target, for instance the key %.100q", name)
+	if s.Replace {
+		s.shown.Say("%s; --replace undoes such writes until the cut-over", found)
+		return nil
+	}
+	if err := s.renewMarker(ctx); err != nil { // the writer may be another move
+		return err
+	}
+	ended := fmt.Errorf("%s, and the move has undone the writes of the last seconds; stop that program, and run the command again with --replace", found)
+	return fatalError{errors.Join(ended, s.release(ctx))}
 }
 
 // usedDatabases returns the databases that have keys on either side now.

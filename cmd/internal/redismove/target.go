@@ -47,13 +47,15 @@ func (j *job) inTarget(number int, work func(*pair) error) error {
 }
 
 // chooseDatabase decides what a Database of 0 means for the database that the URL of Redis names.
-func (t *Target) chooseDatabase(cmd *cobra.Command, inURL int) {
-	if inURL != 0 && t.Database == 0 {
-		t.intoZero = cmd.Flags().Changed("db")
-		if _, named := t.DatabaseInAddr(); named && !t.intoZero {
-			cli.Say(cmd.ErrOrStderr(), "warning: database %d keeps its number, although the cluster's address ends in /0; --db 0 chooses database 0", inURL)
-		}
+func (t *Target) chooseDatabase(cmd *cobra.Command, inURL int) error {
+	if inURL == 0 || t.Database != 0 {
+		return nil
 	}
+	t.intoZero = cmd.Flags().Changed("db")
+	if _, named := t.DatabaseInAddr(); named && !t.intoZero {
+		return cli.Usagef("the cluster's address ends in /0, and the URL of Redis in /%d: give --db 0 for database 0 of the cluster, or leave /0 out to keep the number", inURL)
+	}
+	return nil
 }
 
 // dial connects to the database that gets the keys of the source's database.
@@ -177,7 +179,7 @@ func (p *pair) together(ctx context.Context, commands ...command) ([]client.Resu
 }
 
 // repeated runs a step again if one of its writes was not applied, or may not have been. Replacing
-// a key twice does no harm.
+// a key twice does no harm, and a key that must be kept is found to be equal.
 func repeated(ctx context.Context, step func() error) error {
 	for tries := 1; ; tries++ {
 		err := step()

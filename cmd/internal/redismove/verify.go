@@ -86,10 +86,10 @@ func (v *verifier) conclude(ctx context.Context, p *pair, k *key, found error) e
 		return p.conclude(k, found)
 	case d == "":
 		v.missing.Add(1)
-		return p.conclude(k, problem("missing"))
+		return p.conclude(k, mismatch{"missing"})
 	}
 	v.different.Add(1)
-	return p.conclude(k, problem("different: "+d))
+	return p.conclude(k, mismatch{problem("different: " + d)})
 }
 
 // compareBatch compares keys in rounds. Each round takes one pipeline on each side.

@@ -25,3 +25,15 @@ func ReturnAll(versions map[string]uint64) (calls []command.Call) {
 	}
 	return calls
 }
+
+// QueueOf returns the key to which a call of ReturnAll returns its jobs. The function get reads the
+// store, in which the call must not have run yet.
+func QueueOf(call command.Call, get func(key []byte) ([]byte, error)) (db int, key string, _ error) {
+	id := delivery.ID(call.Args[2])
+	stored, err := get(id.Key())
+	if err != nil {
+		return 0, "", err
+	}
+	record, err := delivery.ParseRecord(stored)
+	return id.DB(), string(record.List), err
+}
