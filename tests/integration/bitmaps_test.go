@@ -153,6 +153,9 @@ func TestImportedBitmapHasTheFlagsOfItsFile(t *testing.T) {
 	mustAll(t, conn, "CONSUL WRITE set flagged v 7 0 -", "SETBIT flagged 70000000 1", "SETBIT plain 70000000 1", "SETBIT deleted 70000000 1")
 	wantExit(t, n, 0, "exported 3 keys", "export", file)
 	mustAll(t, conn, "CONSUL WRITE set flagged v 9 0 - set plain v 9 0 -", "DEL deleted")
+	wantExit(t, n, 1, "imported 1 key", "import", file)
+	talk(t, conn, "GET flagged", "v", "GET plain", "v")
+	wantExit(t, n, 0, "imported 3 keys", "import", file, "--replace")
 	wantExit(t, n, 0, "imported 3 keys", "import", file)
 	wantExit(t, n, 0, "3 keys", "verify", file)
 }
@@ -169,7 +172,7 @@ func TestImportOfABitmapWithFewRightsDoesWhatItReports(t *testing.T) {
 	mustAll(t, conn, "CONSUL WRITE set flagged old 9 0 - set plain old 9 0 -")
 	importWith := func(rights string, exit int, says string) {
 		mustAll(t, conn, "ACL SETUSER importer reset on >secret "+rights)
-		wantExit(t, n, exit, says, "import", dir+"/keys.json", "--user", "importer", "--password-file", dir+"/password")
+		wantExit(t, n, exit, says, "import", dir+"/keys.json", "--replace", "--user", "importer", "--password-file", dir+"/password")
 	}
 	for _, rights := range []string{"%W~* +@all", "~* +@all -setbit"} {
 		importWith(rights, 1, "NOPERM")

@@ -84,7 +84,7 @@ func TestImportTrustsAReplicaOnlyWhileItFollowsItsMaster(t *testing.T) {
 	mustAll(t, replica.Redis, "CONFIG RESETSTAT")
 	pauser := harness.DialRedis(t, to.Resp)
 	mustAll(t, pauser, "CLIENT PAUSE 600000 WRITE")
-	running := harness.StartCLI(t, "import", replica.url(), "--addr", to.Resp, "--timeout", "2m")
+	running := harness.StartCLI(t, "import", replica.url(), "--replace", "--addr", to.Resp, "--timeout", "2m")
 	replica.await(t, "INFO commandstats", "cmdstat_get:")
 	mustAll(t, master.Redis, "CONFIG SET requirepass changed", "CLIENT KILL TYPE replica", "SET balance new")
 	replica.await(t, "INFO replication", "master_link_status:down")
@@ -171,21 +171,26 @@ func TestImportIntoDatabaseZeroOverwritesNoOtherDatabase(t *testing.T) {
 	if inZero, inTwo := harness.DialRedis(t, to.Resp).Do("GET", "k"), live.Do("GET", "k"); inZero != "imported" || inTwo != "live" {
 		t.Errorf("database 0 has %v, and database 2 has %v", inZero, inTwo)
 	}
-	mustSay(t, 1, "database 2 keeps its number", "verify", source, "--addr", "redis://"+to.Resp+"/0")
+	mustSay(t, 2, "give --db 0", "verify", source, "--addr", "redis://"+to.Resp+"/0")
 }
 
-// TestEtcdDumpWithOnlyEmptyValuesImports: the same file may come from --keys-only, so it must not
-// replace a value.
+// TestEtcdDumpWithOnlyEmptyValuesImports: the same file may come from --keys-only, so it needs
+// --format, and must not replace a value.
 func TestEtcdDumpWithOnlyEmptyValuesImports(t *testing.T) {
 	t.Parallel()
 	to, file := startWithAPI(t, 1).Nodes[0], harness.TempDir(t)+"/dump.json"
 	if err := os.WriteFile(file, []byte(`{"header":{},"kvs":[{"key":"YQ=="},{"key":"Yg=="}],"count":2}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	wantExit(t, to, 0, "imported 2 keys", "import", file)
-	wantExit(t, to, 0, "--keys-only", "import", file)
+	wantExit(t, to, 1, "--keys-only", "import", file)
+	if got := to.Ask("DBSIZE"); got != int64(0) {
+		t.Errorf("the refused file has left %v keys", got)
+	}
+	for range 2 {
+		wantExit(t, to, 0, "imported 2 keys", "import", file, "--format", "etcd")
+	}
 	to.Ask("SET", "b", "kept")
-	wantExit(t, to, 1, "it has a value here", "import", file)
+	wantExit(t, to, 1, "it has a value here", "import", file, "--format", "etcd", "--replace")
 	if got := fmt.Sprintf("%q", to.Ask("MGET", "a", "b")); got != `["" "kept"]` {
 		t.Error(got)
 	}

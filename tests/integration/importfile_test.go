@@ -145,7 +145,8 @@ func TestFilesOfRealServersAreImportedWhole(t *testing.T) {
 		want := n.contents()
 		for _, user := range []string{"default", "plain"} {
 			n.do("FLUSHALL", "FUNCTION FLUSH", "SET list old")
-			mustSay(t, c.code, c.want, "import", path, "--addr", "redis://"+user+":any@"+n.addr)
+			mustSay(t, c.code, c.want, "import", path, "--replace", "--addr", "redis://"+user+":any@"+n.addr)
+			mustSay(t, c.code, c.want, "import", path, "--addr", "redis://"+user+":any@"+n.addr) // all keys are equal
 			if got := n.contents(); got != want {
 				t.Errorf("%s, imported by %s:\n%s\nwant\n%s", name, user, got, want)
 			}
@@ -169,7 +170,7 @@ func TestVerifyFindsEachDifferenceFromAFile(t *testing.T) {
 	}, {
 		"XGROUP DELCONSUMER jobs idle nobody": "other consumers",
 	}} {
-		n.run(0, "imported 21 keys", "import", path)
+		n.run(0, "imported 21 keys", "import", path, "--replace")
 		for line := range changes {
 			n.do(line)
 		}
@@ -242,8 +243,14 @@ func TestUsersOfRedisCanLogInAfterTheImport(t *testing.T) {
 		t.Errorf("a wrong file: %v", out)
 	}
 
-	out = harness.MustCLI(t, time.Minute, "import", n.write("users.acl", []byte(users)), "--addr", address)
-	wantInOrder(t, out.Stderr+out.Stdout, "+json.get", "line 1 is left out", `allchannels gives: "shop"`, "imported 1 user")
+	file := n.write("users.acl", []byte(users))
+	mustSay(t, 1, `has the user "shop" with other rules or passwords; --replace`, "import", file, "--exclude", "default", "--addr", address)
+	if !strings.Contains(n.do("ACL GETUSER shop"), "nopass") {
+		t.Error("the user was replaced unasked")
+	}
+	out = harness.RunCLI(t, time.Minute, "import", file, "--replace", "--addr", address)
+	wantInOrder(t, fmt.Sprint(out.Stderr, out.Stdout, "exit ", out.Code), "+json.get", `allchannels gives: "shop"`, "line 1 is left out", "imported 1 user", "exit 1")
+	mustSay(t, 0, "imported 1 user", "import", file, "--exclude", "default", "--addr", address)
 	n.redis = harness.DialRedis(t, n.addr)
 	for _, step := range [][2]string{{"GET shop:a", "NOAUTH"}, {"AUTH shop any", "WRONGPASS"}, {"AUTH shop example", "OK"}, {"GET shop:a", "<nil>"}, {"GET other", "NOPERM"}} {
 		if got := n.do(step[0]); !strings.HasPrefix(got, step[1]) {
@@ -251,7 +258,7 @@ func TestUsersOfRedisCanLogInAfterTheImport(t *testing.T) {
 		}
 	}
 
-	mustSay(t, 0, "imported 2 users", "import", n.write("off.acl", []byte("user default off\nuser ops on >ops ~* +@all\n")), "--addr", address)
+	mustSay(t, 0, "imported 2 users", "import", n.write("off.acl", []byte("user default off\nuser ops on >ops ~* +@all\n")), "--replace", "--addr", address)
 	mustSay(t, 0, "PONG", "do", "PING", "--addr", "redis://ops:ops@"+n.addr)
 }
 
@@ -269,7 +276,7 @@ func TestImportOfUsersDoesNotGiveEverybodyTheRightsThatWereTakenAway(t *testing.
 	n := startFileTarget(t)
 	n.do("ACL SETUSER admin on >secret ~* +@all", "ACL SETUSER default -@all")
 	file := n.write("users.acl", []byte("user default on nopass ~* &* +@all\nuser shop on >pw ~* +get\n"))
-	mustSay(t, 0, "imported 1 user", "import", file, "--addr", "redis://admin:secret@"+n.addr)
+	mustSay(t, 1, "give --exclude default", "import", file, "--replace", "--addr", "redis://admin:secret@"+n.addr)
 	if got := n.do("GET a"); !strings.HasPrefix(got, "NOPERM") {
 		t.Errorf("GET without a login: %s", got)
 	}

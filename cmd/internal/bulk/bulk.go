@@ -8,16 +8,19 @@
 //
 // import and verify process several files at the same time. While the cluster elects a leader, the
 // SDK repeats requests that were not answered. import allows this for writes too, because storing
-// the same value twice does no harm.
+// the same value twice does no harm. Unless the user asks to replace keys, import only compares
+// those that the cluster has (existing.go).
 package bulk
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -65,11 +68,6 @@ func (o *options) register(cmd *cobra.Command) {
 	o.redis.Register(f)
 	o.registerExclude(cmd)
 
-	// --patience limits all attempts together, as --timeout does. It wins, because commands that
-	// have both mean a single attempt by --timeout.
-	var oldTimeout time.Duration
-	f.Var(flagset.Duration(&oldTimeout), "patience", "deprecated: use --timeout")
-	f.Lookup("patience").Hidden = true
 	connect := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
 		if info, err := os.Stat(args[0]); o.format != "" && (err == nil && info.IsDir() || redismove.IsURL(args[0]) || frometcd.Is(args[0])) {
@@ -79,19 +77,20 @@ func (o *options) register(cmd *cobra.Command) {
 			if err := refuseAddress(cmd.Name(), args[0], "redis://, rediss://, etcd:// or etcds://"); err != nil {
 				return err
 			}
-			if o.exclude.Any() && !isDump(args[0]) { // openSource looks at a file
-				return errExclude
-			}
 		}
-		err := connect(cmd, args)
-		o.Timeout = cmp.Or(oldTimeout, o.Timeout)
-		return err
+		return connect(cmd, args)
 	}
 }
 
 func (o *options) registerExclude(cmd *cobra.Command) {
 	o.exclude = new(cli.Exclusions)
-	cmd.Flags().Var(o.exclude, "exclude", "leave out the keys of Redis or etcd that match this `pattern`, such as 'cache:*'; may be repeated")
+	cmd.Flags().Var(o.exclude, "exclude", "leave out the keys, files or users that match this `pattern`, such as 'cache:*'; may be repeated")
+}
+
+// withoutExclude returns the options with which a file is opened. --exclude applies afterwards.
+func (o options) withoutExclude() *options {
+	o.exclude = nil
+	return &o
 }
 
 // target is the cluster for a source that is a Redis server. only may name one node.
@@ -112,7 +111,7 @@ type summary struct {
 	Bytes    int64   `json:"bytes"`
 	Seconds  float64 `json:"seconds"`
 	Problems int64   `json:"problems"` // stderr has a line for each
-	Skipped  int     `json:"skipped"`  // symbolic links, sockets and the like; stderr names them
+	Skipped  int     `json:"skipped"`  // those of the problems that are links, keys with a lease and the like
 	Retries  uint64  `json:"retries"`
 	Complete bool    `json:"complete"` // every file was examined
 }
@@ -148,6 +147,9 @@ type job struct {
 	began   time.Time
 	shown   *cli.Progress
 	inDoubt bool // the source may lack keys
+	replace bool // import overwrites the keys that the cluster has
+	// excluded reports whether --exclude leaves a key out.
+	excluded func(key string) bool
 
 	done, bytes, problems     atomic.Int64
 	unknown                   atomic.Int64 // writes that import has repeated, because their outcome was unknown
@@ -160,16 +162,23 @@ func (o *options) begin(cmd *cobra.Command, sdk *client.Client, dir string, sum 
 	if err != nil {
 		return nil, err
 	}
-	j := &job{cmd: cmd, sdk: sdk, out: o.Output, files: t.files, workers: o.workers, sum: sum, began: time.Now()}
-	j.sum.Skipped = len(t.skipped)
+	j := &job{cmd: cmd, sdk: sdk, out: o.Output, workers: o.workers, replace: o.replace, sum: sum, began: time.Now()}
+	j.excluded = func(key string) bool {
+		return o.isExcludedPath(t.root, filepath.Join(t.root, strings.TrimPrefix(key, o.prefix)))
+	}
+	j.files = slices.DeleteFunc(t.files, func(f file) bool { return j.excluded(f.key) })
 	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string {
-		return fmt.Sprintf("%s %d of %d files, %s", sum.did, j.done.Load(), len(t.files), cli.HumanSize(j.bytes.Load()))
+		return fmt.Sprintf("%s %d of %d files, %s", sum.did, j.done.Load(), len(j.files), cli.HumanSize(j.bytes.Load()))
 	})
 	for _, line := range t.skipped {
-		j.shown.Say("skipped: %s", line)
+		if !o.isExcludedPath(t.root, subjectOf(line)) {
+			j.reportSkipped(line)
+		}
 	}
 	for _, err := range t.unreadable {
-		j.report(err)
+		if !o.isExcludedPath(t.root, pathIn(err)) {
+			j.report(err)
+		}
 	}
 	return j, nil
 }

@@ -142,11 +142,6 @@ func testTree(t *testing.T) (dir string, want map[string]string) {
 			t.Fatal(err)
 		}
 	}
-	for link, target := range map[string]string{"link": "a.txt", "loop": "."} {
-		if err := os.Symlink(target, filepath.Join(dir, link)); err != nil {
-			t.Fatal(err)
-		}
-	}
 	return dir, want
 }
 
@@ -163,7 +158,7 @@ func TestImportStoresEveryRegularFile(t *testing.T) {
 	if code != cli.ExitDone || !maps.Equal(c.keys(), want) {
 		t.Fatalf("exit code %d, %q, %s", code, c.keys(), stderr)
 	}
-	if sum.Files != 4 || sum.Bytes != 15 || sum.Skipped != 2 || sum.Problems != 0 || !sum.Complete {
+	if sum.Files != 4 || sum.Bytes != 15 || sum.Skipped != 0 || sum.Problems != 0 || !sum.Complete {
 		t.Errorf("summary %+v", sum)
 	}
 }
@@ -297,6 +292,7 @@ func link(t *testing.T, dir string, targets map[string]string) {
 
 func TestImportReadsAMountedConfigMapAsItsUserSeesIt(t *testing.T) {
 	data, want := testTree(t)
+	link(t, data, map[string]string{"link": "a.txt", "loop": "."})
 	dir := t.TempDir()
 	if err := os.Rename(data, filepath.Join(dir, "..2026_01_02_03_04_05.6")); err != nil {
 		t.Fatal(err)
@@ -310,9 +306,9 @@ func TestImportReadsAMountedConfigMapAsItsUserSeesIt(t *testing.T) {
 
 func TestImportNamesWhatItSkipsAndFollowsLinksOnlyInsideTheTree(t *testing.T) {
 	dir, want := testTree(t)
-	link(t, dir, map[string]string{"out": t.TempDir(), "two\nlines": "nowhere", "alias": "sub/dir"})
+	link(t, dir, map[string]string{"link": "a.txt", "loop": ".", "out": t.TempDir(), "two\nlines": "nowhere", "alias": "sub/dir"})
 	c := newCluster(t)
-	if _, sum, stderr := c.run(t.Context(), t, "import", dir); sum.Skipped != 5 || strings.Count(stderr, "\n") != 5 || !strings.Contains(stderr, "/alias: a link") {
+	if code, sum, stderr := c.run(t.Context(), t, "import", dir); code != cli.ExitFailed || sum.Skipped != 5 || strings.Count(stderr, "\n") != 5 || !strings.Contains(stderr, "/alias: a link") {
 		t.Errorf("%+v, %s", sum, stderr)
 	}
 	want["link"], want["alias/b"] = want["a.txt"], want["sub/dir/b"]
@@ -336,7 +332,7 @@ func TestSummariesCountEachKindOfProblem(t *testing.T) {
 		return nil, true
 	}
 	counts := func(args ...string) (got map[string]any) {
-		_, stdout, stderr := c.output(t.Context(), append(args, dir, "--prefix", "[x]/", "--workers", "1", "--patience", "1m")...)
+		_, stdout, stderr := c.output(t.Context(), append(args, dir, "--prefix", "[x]/", "--workers", "1", "--timeout", "1m")...)
 		if err := json.Unmarshal(stdout, &got); err != nil {
 			t.Fatal(err, stderr)
 		}

@@ -34,7 +34,7 @@ func isDump(source string) bool {
 // importDump stores what a file has: the keys of a dump or of an RDB file, or users.
 func (o *options) importDump(cmd *cobra.Command, sdk *client.Client, source string) error {
 	began := time.Now()
-	file, err := o.openSource(cmd, source)
+	file, err := o.withoutExclude().openSource(cmd, source)
 	if err != nil {
 		return fmt.Errorf("nothing is imported from %s: %w", sourceName(source), err)
 	}
@@ -46,16 +46,18 @@ func (o *options) importDump(cmd *cobra.Command, sdk *client.Client, source stri
 		return o.importUsers(cmd, sdk, source, file.text)
 	}
 	d, err := o.loadDump(cmd, source, file, func() (int, error) { return valueLimit(cmd.Context(), sdk) })
+	if err == nil && d.valueless && o.format == "" {
+		err = errors.New("all values are empty: write the file again without --keys-only, or give --format etcd if the keys have no values")
+	}
 	if err != nil {
 		return fmt.Errorf("nothing is imported from %s: %w", sourceName(source), err)
 	}
-	j := &job{cmd: cmd, sdk: sdk, out: o.Output, sum: summary{did: "imported", format: d.format, Skipped: len(d.skipped)}, began: began}
+	j := &job{cmd: cmd, sdk: sdk, out: o.Output, replace: o.replace, excluded: o.isExcluded, sum: summary{did: "imported", format: d.format}, began: began}
 	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string { return fmt.Sprintf("imported %d of %d keys", j.done.Load(), d.keys) })
 	j.sayRemarks(d.dump, "not imported")
 	store := func(ctx context.Context, p pair) error { return j.storePair(ctx, p, d) }
 	if d.valueless {
 		store = j.storeEmpty
-		j.shown.Say("warning: all values are empty; if the file was written with --keys-only, write it again without that")
 	}
 	return j.end(j.eachPair(d, o.workers, store), func() cli.Result { return movedKeys(j.sum) })
 }
@@ -63,7 +65,14 @@ func (o *options) importDump(cmd *cobra.Command, sdk *client.Client, source stri
 // sayRemarks prints what the parser has left out of a dump, and its warnings and doubts.
 func (j *job) sayRemarks(d dump, failed string) {
 	for _, line := range d.skipped {
-		j.shown.Say("skipped: %s", line)
+		switch {
+		case j.excluded(subjectOf(line)):
+		case d.watched: // the key had been deleted when the watch ended, so the file does not have it
+			j.sum.Skipped++
+			j.shown.Say("skipped: %s", line)
+		default:
+			j.reportSkipped(line)
+		}
 	}
 	for _, line := range d.warnings {
 		j.shown.Say("warning: %s", line)
@@ -73,16 +82,21 @@ func (j *job) sayRemarks(d dump, failed string) {
 		j.report(problem(line))
 	}
 	for _, line := range d.problems {
-		j.report(problem(failed + ": " + line))
+		if !j.excluded(subjectOf(line)) {
+			j.report(problem(failed + ": " + line))
+		}
 	}
 }
 
-// eachPair passes each key to the function work, until that returns an error.
+// eachPair passes each key that is not excluded to the function work, until that returns an error.
 func (j *job) eachPair(d *checkedDump, workers int, work func(context.Context, pair) error) error {
 	working, ctx := errgroup.WithContext(j.cmd.Context())
 	working.SetLimit(workers)
 	memory := semaphore.NewWeighted(maxValueBytes)
 	err := d.each(func(p pair) error {
+		if j.excluded(p.key) {
+			return nil
+		}
 		if err := memory.Acquire(ctx, int64(len(p.value))); err != nil {
 			return err // ctx has ended
 		}
@@ -228,14 +242,13 @@ func valueLimit(ctx context.Context, sdk *client.Client) (int, error) {
 
 // storePair writes a key, with its flags if the dump has flags.
 func (j *job) storePair(ctx context.Context, p pair, d *checkedDump) error {
-	args := []any{"SET", p.key, p.value}
 	withFlags := d.consul && len(p.key) <= maxFlaggedKeyBytes
-	if withFlags {
-		args = []any{"CONSUL", "WRITE", "set", p.key, p.value, p.flags, 0, ""}
-	}
-	_, err := j.write(ctx, args...)
+	err := j.put(ctx, p, withFlags)
 	if d.inParts && redismove.MayFitAsBitmap(len(p.value), err) {
 		err = j.storeBitmap(ctx, p, withFlags)
+	}
+	if errors.Is(err, redismove.ErrExists) {
+		err = j.checkExisting(ctx, p, withFlags)
 	}
 	return j.count(err, "not imported", p.key, len(p.value))
 }
@@ -243,7 +256,7 @@ func (j *job) storePair(ctx context.Context, p pair, d *checkedDump) error {
 // storeBitmap writes an exported value that is too long for one command.
 func (j *job) storeBitmap(ctx context.Context, p pair, withFlags bool) error {
 	// The atomic step comes first, so that a refusal leaves the old value.
-	if err := redismove.SetBitmap(ctx, j.sdk, p.key, string(p.value), true); err != nil || !withFlags {
+	if err := redismove.SetBitmap(ctx, j.sdk, p.key, string(p.value), j.replace); err != nil || !withFlags {
 		return err
 	}
 	found, err := j.readWithFlags(ctx, []client.Entry{{Key: p.key}})
@@ -261,7 +274,7 @@ func (j *job) storeBitmap(ctx context.Context, p pair, withFlags bool) error {
 }
 
 // storeEmpty creates a key with the empty value. The file may only lack the value, so a key that has
-// one keeps it.
+// one keeps it, even with --replace.
 func (j *job) storeEmpty(ctx context.Context, p pair) error {
 	old, err := j.write(ctx, "SET", p.key, "", "NX", "GET")
 	if err == nil && old != nil && old != "" {

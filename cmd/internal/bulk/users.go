@@ -36,8 +36,9 @@ type userLine struct {
 type usersFile struct {
 	users       []userLine
 	warnings    []string
-	doubts      []string // why Redis may have had further users
+	problems    []string // why a user of Redis is, or may be, left out
 	channelless []string // users who may log in, and have no rule about channels
+	equal       int      // users that the cluster has already; they are not in users
 
 	// These come from the other lines of redis.conf.
 	hasSettings, allChannels bool
@@ -55,8 +56,11 @@ func (f *usersFile) add(u userLine) error {
 		case rule == "" || strings.EqualFold(rule, "alldbs"): // of Valkey; here every user has all databases
 		case strings.EqualFold(rule, "reset") && f.allChannels:
 			u.rules = append(u.rules, rule, "allchannels")
-		case (rule[0] == '+' || denial.MatchString(rule)) && !isRule("+"+rule[1:]):
+		case rule[0] == '+' && !isRule(rule), rule[0] == '-' && !isRule(rule) && isLackedCommand(rule[1:]):
 			unknown = append(unknown, rule)
+		case denial.MatchString(rule) && !isRule(rule) && !isRule("+"+rule[1:]):
+			const advice = "correct its spelling, or remove the rule if it is about a module"
+			return fmt.Errorf("user %.100q: %.100q denies nothing that Redis or raftcask has: %s", u.name, rule, advice)
 		default:
 			u.rules = append(u.rules, rule)
 		}
@@ -123,7 +127,7 @@ func explainRules(rules []string, err error) error {
 	return err
 }
 
-// importUsers creates or replaces the users of a file, and deletes none.
+// importUsers creates the users of a file, and deletes none.
 func (o *options) importUsers(cmd *cobra.Command, sdk *client.Client, source string, data []byte) error {
 	if o.prefix != "" || cmd.Flags().Changed("db") {
 		return cli.Usagef("import: %s has users, to which --prefix and --db do not apply", sourceName(source))
@@ -133,7 +137,8 @@ func (o *options) importUsers(cmd *cobra.Command, sdk *client.Client, source str
 	}
 	f, err := readUsers(input.Decode(data), strings.ToLower(filepath.Base(source)))
 	if err == nil {
-		err = f.arrange(cmd.Context(), sdk)
+		f.users = slices.DeleteFunc(f.users, func(u userLine) bool { return o.exclude.Match(u.name) })
+		err = f.arrange(cmd.Context(), sdk, o.replace)
 	}
 	if err != nil {
 		return fmt.Errorf("no user is imported from %s: %w", sourceName(source), err)
@@ -153,32 +158,46 @@ func (o *options) importUsers(cmd *cobra.Command, sdk *client.Client, source str
 			return fmt.Errorf("import stopped after %d of %d users; run it again: line %d: user %.100q: %w", i, len(f.users), u.number, u.name, err)
 		}
 	}
-	for _, doubt := range f.doubts {
-		cli.Say(cmd.ErrOrStderr(), "%s", doubt)
+	for _, line := range f.problems {
+		cli.Say(cmd.ErrOrStderr(), "%s", line)
 	}
-	if err := o.Output.Print(cmd.OutOrStdout(), importedUsers{len(f.users)}); err != nil || f.doubts == nil {
+	if err := o.Output.Print(cmd.OutOrStdout(), importedUsers{len(f.users) + f.equal}); err != nil || f.problems == nil {
 		return err
 	}
 	return cli.ErrReported
 }
 
-// arrange puts the user who runs the import last, because the change may take that user's rights
-// away. Most files have an open default user, which must not remove the protection of a cluster.
-func (f *usersFile) arrange(ctx context.Context, sdk *client.Client) error {
+// arrange chooses the users to store. It puts the user who runs the import last, because the change
+// may take that user's rights away.
+func (f *usersFile) arrange(ctx context.Context, sdk *client.Client, replace bool) error {
 	me, err := sdk.Do(ctx, "ACL", "WHOAMI")
+	var existing map[string][]string
+	if err == nil && !replace {
+		existing, err = listUsers(ctx, sdk)
+	}
+	if err == nil {
+		f.dropEqual(existing)
+		err = f.keepProtection(ctx, sdk)
+	}
 	if err != nil {
 		return err
 	}
+	f.dropDiffering(existing)
 	if i := f.find(fmt.Sprint(me)); i >= 0 {
 		own := f.users[i]
 		f.users = append(slices.Delete(f.users, i, i+1), own)
 	}
-	i := f.find(acl.Default)
-	if i < 0 {
-		return nil
-	}
-	if !f.users[i].open {
+	if i := f.find(acl.Default); i >= 0 && !f.users[i].open {
 		f.warnings = append(f.warnings, fmt.Sprintf("line %d: the user %q changes too, so clients that log in as that user need what the file says", f.users[i].number, acl.Default))
+	}
+	return nil
+}
+
+// keepProtection leaves out an open default user, which most files have, unless the cluster's is
+// open too.
+func (f *usersFile) keepProtection(ctx context.Context, sdk *client.Client) error {
+	i := f.find(acl.Default)
+	if i < 0 || !f.users[i].open {
 		return nil
 	}
 	answer, err := sdk.Do(ctx, "ACL", "GETUSER", acl.Default)
@@ -196,7 +215,7 @@ func (f *usersFile) arrange(ctx context.Context, sdk *client.Client) error {
 	default:
 		return nil
 	}
-	f.warnings = append(f.warnings, fmt.Sprintf("line %d is left out: it %s, as the user %q", f.users[i].number, danger, acl.Default))
+	f.problems = append(f.problems, fmt.Sprintf("line %d is left out: it %s, as the user %q; give --exclude %[3]s", f.users[i].number, danger, acl.Default))
 	f.users = slices.Delete(f.users, i, i+1)
 	return nil
 }

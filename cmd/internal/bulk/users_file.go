@@ -23,8 +23,8 @@ var (
 	// A grant is a rule that prose and numbers do not look like. ruleForm matches the others too.
 	grant    = regexp.MustCompile(`(?i)^["'(]?(nopass|all(keys|channels|commands)|reset(pass|keys|channels)|[-+]@\w|\+[a-z]|[>~&]\S|%[rw]+~|#\S{64})`)
 	ruleForm = regexp.MustCompile(`(?i)^["']?(on|off|no(pass|commands)|reset\w*|all(keys|channels|commands)|\S*sanitize-payload|[-+>~&%#(]\S+)["']?$`)
-	// denial matches only a plain name: with a stray character, a rule may mean a command of ours.
-	denial = regexp.MustCompile(`^-(@?\w+([.|_-]\w+)*|host:)$`)
+	// denial matches a rule that denies a plain name.
+	denial = regexp.MustCompile(`^-@?\w+([.|_-]\w+)*$`)
 	// redisSetting matches a line by which redis.conf and sentinel.conf are known.
 	redisSetting = regexp.MustCompile(`(?im)^[ \t]*((port|tls-port|databases|maxmemory)[ \t]+\d+\w*|(appendonly|protected-mode|daemonize)[ \t]+(yes|no)|` +
 		`(bind|dir|save|include|loglevel|aclfile|requirepass|dbfilename|acl-pubsub-default|rename-command|sentinel) .+)[ \t]*$`)
@@ -170,7 +170,7 @@ func (f *usersFile) noteSetting(line int, words []string) error {
 			return fmt.Errorf("the users are in %.200q: import that file", words[1])
 		}
 	case "include":
-		f.doubts = append(f.doubts, fmt.Sprintf("line %d: %.200q is not read, so users may be missing: put its text in place of that line", line, words[1]))
+		f.problems = append(f.problems, fmt.Sprintf("line %d: %.200q is not read, so users may be missing: put its text in place of that line", line, words[1]))
 	}
 	return nil
 }

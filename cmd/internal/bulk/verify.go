@@ -46,7 +46,7 @@ skipped, unless --all-nodes is given.`,
 				}
 				through = func(addr string) error { return frometcd.Verify(cmd, &etcd, args[0], &o.Connection, addr, exact) }
 			} else if isDump(args[0]) { // read once, because it may be a pipe
-				file, err := o.openSource(cmd, args[0])
+				file, err := o.withoutExclude().openSource(cmd, args[0])
 				if err == nil {
 					defer file.close()
 					through, err = o.fileVerifier(cmd, args[0], file, exact)
@@ -139,7 +139,7 @@ func (o *options) verifyDump(cmd *cobra.Command, addr string, d *checkedDump, ex
 		return err
 	}
 	defer func() { _ = sdk.Close() }() // everything was answered
-	j := &job{cmd: cmd, sdk: sdk, out: o.Output, sum: summary{did: "identical through " + addr + ":", Addr: addr, format: d.format, Skipped: len(d.skipped)}, began: time.Now()}
+	j := &job{cmd: cmd, sdk: sdk, out: o.Output, excluded: o.isExcluded, sum: summary{did: "identical through " + addr + ":", Addr: addr, format: d.format}, began: time.Now()}
 	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string { return fmt.Sprintf("%s %d of %d keys", j.sum.did, j.done.Load(), d.keys) })
 	j.sayRemarks(d.dump, "not compared")
 	err = j.eachPair(d, o.workers, func(ctx context.Context, p pair) error {
@@ -230,7 +230,7 @@ func findExtra[T any](j *job, prefix string, source []T, keyOf func(T) string) e
 		if err != nil {
 			return fmt.Errorf("list the keys: %w", err)
 		}
-		if !known[key] {
+		if !known[key] && !j.excluded(key) {
 			known[key] = true // a scan may return a key twice
 			j.extra.Add(1)
 			j.report(problem("extra: " + printable(key)))
@@ -263,7 +263,7 @@ func (j *job) findExtraInOrder(prefix string, d *checkedDump) error {
 			if fileErr != nil {
 				return fileErr
 			}
-			if known != e.Key {
+			if known != e.Key && !j.excluded(e.Key) {
 				j.extra.Add(1)
 				j.report(problem("extra: " + printable(e.Key)))
 			}
