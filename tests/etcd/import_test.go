@@ -60,7 +60,7 @@ func TestImportFromABusyEtcdFailsAndCanBeRepeated(t *testing.T) {
 	lease := must(source.Grant(ctx, 1000))(t).ID
 	must(source.Put(ctx, "lock", "", clientv3.WithLease(lease)))(t)
 	pauser := harness.DialRedis(t, n.Resp)
-	// importAround makes a change after the import has chosen its revision, and before it has written.
+	// importAround makes a change after the import has chosen its revision, and before it writes.
 	importAround := func(change func(), code int, want string) {
 		t.Helper()
 		pauser.Do("CONFIG", "RESETSTAT")

@@ -102,7 +102,7 @@ func TestImportCopiesARunningRedis(t *testing.T) {
 	run(1, []string{"imported 4 keys", "10 problems", `"large:list": not imported, because the cluster has this key`, "--replace overwrites it"}, "import", url)
 	run(1, []string{"11 problems"}, "verify", url, "--exact")
 
-	// With --replace, it mends all that, here for a user who may not DUMP. It names what it cannot take.
+	// --replace mends all that, here for a user who may not DUMP. It names what it cannot take.
 	source.Do("SET", "", "no name")
 	source.Do("SET", "long", strings.Repeat("x", 300<<10))
 	source.Do("RPUSH", "long:list", "fits", strings.Repeat("x", 300<<10))

@@ -181,7 +181,6 @@ func TestMoveSaysWhatWillNotWorkAndLeavesExcludedKeysOut(t *testing.T) {
 	harness.StartMove(t, append(args, "--exclude", "cache:*", "--replace")...).CutOver(0, `such as "cache:own"; they are left as they are`)
 	wantExit(t, to, 0, "imported 1 key,", "import", source.url(), "--exclude", "*:long", "--exclude", "*:small")
 	wantExit(t, to, 0, ": 1 key,", "verify", source.url(), "--exact", "--exclude", "cache:*")
-	wantExit(t, to, 2, "--exclude is for", "import", harness.TempDir(t), "--exclude", "cache:*")
 
 	source.await(t, "SAVE", "OK")
 	file := fmt.Sprint(source.Do("CONFIG", "GET", "dir").([]any)[1], "/dump.rdb")

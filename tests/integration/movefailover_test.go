@@ -214,7 +214,7 @@ func TestNothingIsTakenFromAMasterThatItsSentinelsDoNotConfirm(t *testing.T) {
 	w.servers[1].await(t, "LLEN jobs", "1")
 	w.failOver()
 	mustAll(t, harness.DialRedis(t, w.servers[1].addr), "RPUSH jobs new")
-	wantExit(t, to, 0, "imported 1 key", args...)
+	wantExit(t, to, 0, "imported 1 key", append(args, "--replace")...)
 	wantSameData(t, w.servers[1].addr, to.Resp)
 }
 

@@ -44,8 +44,8 @@ type LostJob struct {
 // Route says into which database of the cluster a database of the backup goes.
 type Route struct{ From, To int }
 
-// FromBackup copies the selected keys into the cluster, and fails unless the cluster then has all of
-// them. It keeps nothing in memory for a key that is done. It ignores the target's own database.
+// FromBackup copies the selected keys into the cluster, and fails unless the cluster then has all
+// of them. It keeps nothing in memory for a key that is done. It ignores the target's own database.
 func FromBackup(cmd *cobra.Command, from Selection, target Target) error {
 	connection := *target.Connection
 	connection.Database, target.Connection = 0, &connection
