@@ -145,6 +145,11 @@ func TestMoveInAndOutUnderRandomCommandsAndFaults(t *testing.T) {
 		move.Expect(moveReady)
 	}
 
+	// Only with --replace does a move go on after the writes of others to its target.
+	_ = move.Kill()
+	move = harness.StartMove(t, append(args, "--replace")...)
+	move.Expect(moveReady)
+
 	// No comparison of all keys follows any more, which could hide a change that was missed.
 	mustAll(t, harness.DialRedis(t, c.Leader().Resp), "SET stray x", "SET scripted x", "LSET large:list 7 wrong", "SELECT 3", "SADD numbers 4")
 	mustAll(t, old.Redis, "FUNCTION DELETE early")
