@@ -196,7 +196,8 @@ func (s *session) drop(ctx context.Context, p *pair, what task, names []string) 
 	del := command{"DEL"}
 	for _, name := range names {
 		del = append(del, s.target.Prefix+name)
-		if what == compareKey && s.compared {
+		_, isDraft := stemOfDraft(name) // the move itself has written it
+		if what == compareKey && s.compared && !isDraft {
 			s.undone.add(name)
 		}
 	}
