@@ -19,7 +19,7 @@ var absent = []struct{ names, reason string }{
 		"cluster|set-config-epoch cluster|setslot migrate restore-asking", "there is one shard, so no slot moves; move keys with DUMP and RESTORE, or with raftcask export"},
 	{"cluster|count-failure-reports cluster|links sentinel|config sentinel|debug sentinel|flushconfig sentinel|info-cache sentinel|is-master-down-by-addr " +
 		"sentinel|pending-scripts sentinel|set sentinel|simulate-failure", "Raft watches the nodes; raftcask cluster status shows what it sees"},
-	{"swapdb", "leases, watches and the HTTP API are bound to database 0; use MOVE, or RENAME in a transaction"},
+	{"swapdb", "leases and the HTTP API are bound to database 0; use MOVE, or RENAME in a transaction"},
 	{"module|load module|loadex module|unload", "there are no modules; FUNCTION LOAD adds code in Lua"},
 	{"object|freq object|idletime", "nothing is evicted, so reads leave no trace; give keys an EXPIRE that each use renews, and find large ones with MEMORY USAGE"},
 	{"latency|doctor latency|graph", "the node records no spikes; see LATENCY HISTOGRAM, SLOWLOG and raftcask doctor"},

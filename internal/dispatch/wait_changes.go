@@ -37,12 +37,6 @@ func (c *Client) changes(r Request) (reply command.Reply) {
 	if w.blocks {
 		defer c.endWait(&reply)
 	}
-	if r.call.DB != 0 && (len(w.keys) == 0 || len(w.prefixes) > 0) {
-		return command.Err("ERR CHANGES watches only database 0, unless it names whole keys with KEY")
-	}
-	for i, key := range w.keys {
-		w.keys[i] = keyspace.InDatabase(r.call.DB, key)
-	}
 	if len(w.keys)+len(w.prefixes) == 0 { // all keys, so the user must be allowed to read them all
 		w.prefixes = [][]byte{{}}
 		r.call.Args = append(slices.Clip(r.call.Args), []byte("PREFIX"), []byte{})
@@ -61,7 +55,13 @@ func (c *Client) changes(r Request) (reply command.Reply) {
 	if refused := c.Readmit(&r); refused != nil {
 		return *refused
 	}
-	return command.Array(command.BulkString(feed.Cursor(w.after)), eventsReply(events))
+	cursor := command.BulkString(feed.Cursor(w.after))
+	if !w.limits.Attributes {
+		return command.Array(cursor, eventsReply(events, nil))
+	}
+	return c.d.backend.Peek(command.ChangeDetails(func(d command.Details) command.Reply {
+		return command.Array(cursor, eventsReply(events, &d))
+	}))
 }
 
 // valueAt is feed.Limits.ValueAt. The store has applied the entries that the feed returns.
@@ -105,7 +105,7 @@ func (c *Client) beginWatch(r *Request, w *watch) *command.Reply {
 
 // awaitEvents returns the next events, and moves the watch past them.
 func (c *Client) awaitEvents(r *Request, w *watch) (events []feed.Event, refused *command.Reply) {
-	f, filter := c.d.Feed(), feed.NewFilter(w.keys, w.prefixes)
+	f, filter := c.d.Feed(), feed.NewFilterIn(r.call.DB, w.keys, w.prefixes)
 	for again := true; again; {
 		var err error
 		end := f.Applied()
@@ -144,6 +144,10 @@ func parseWatch(args [][]byte) (w watch, refused *command.Reply) {
 	for i := 1; i < len(args); i++ {
 		if command.IsWord(args[i], "NOVALUES") {
 			w.limits.NoValues = true
+			continue
+		}
+		if command.IsWord(args[i], "DETAILS") {
+			w.limits.Attributes = true
 			continue
 		}
 		if i++; i == len(args) {
@@ -192,18 +196,31 @@ func (w *watch) set(option, arg []byte) (problem string) {
 	return ""
 }
 
-func eventsReply(events []feed.Event) command.Reply {
-	const fields = 4
+// eventsReply returns a row for each event. details is nil unless the client has asked for them.
+func eventsReply(events []feed.Event, details *command.Details) command.Reply {
+	fields := 4
+	if details != nil {
+		fields += 2
+	}
 	rows, cells := make([]command.Reply, len(events)), make([]command.Reply, fields*len(events))
 	for i, e := range events {
 		row := cells[fields*i : fields*(i+1)]
 		_, key, _ := keyspace.SplitDatabase(e.Key)
 		row[0], row[1], row[2], row[3] = opWords[e.Op], command.Bulk(key), command.Nil(), command.Nil()
-		if e.Value != nil {
+		if e.Value != nil && e.Op != feed.Attributes {
 			row[2] = command.Bulk(e.Value)
 		}
 		if e.Revision != 0 {
 			row[3] = command.Int(int64(e.Revision))
+		}
+		switch {
+		case details == nil:
+		case e.Op == feed.Set:
+			row[4], row[5] = details.OfKey(e.Kind, e.ExpireAt)
+		case e.Op == feed.Attributes:
+			row[4], row[5] = details.OfAttributes(e.Value)
+		default:
+			row[4], row[5] = command.Nil(), command.Nil()
 		}
 		rows[i] = command.Array(row...)
 	}
@@ -213,4 +230,5 @@ func eventsReply(events []feed.Event) command.Reply {
 var opWords = [...]command.Reply{
 	feed.Set: command.BulkString("set"), feed.Delete: command.BulkString("del"),
 	feed.Expire: command.BulkString("expired"), feed.Flush: command.BulkString("flush"),
+	feed.Attributes: command.BulkString("attributes"),
 }

@@ -13,10 +13,11 @@ type Op uint8
 
 // The operations.
 const (
-	Set    Op = iota
-	Delete    // by a command
-	Expire    // because the key's time was over
-	Flush     // all keys are deleted; only events have it
+	Set        Op = iota
+	Delete        // by a command
+	Expire        // because the key's time was over
+	Flush         // all keys are deleted; only events have it
+	Attributes    // the flags or the lease of a key change; only events have it
 )
 
 // Change is one record of an entry.

@@ -13,6 +13,7 @@ type Filter struct {
 	keys      []string  // sorted
 	prefixes  []string  // sorted; none begins with another one
 	databases Databases // those that have the keys
+	hidden    bool      // the prefixes are those of a database other than 0
 }
 
 // everyEntry is the filter of those who want each entry, even one that changes nothing.
@@ -20,20 +21,35 @@ var everyEntry = &Filter{}
 
 // NewFilter returns a filter for some keys, and for the keys with some prefixes. A hidden key
 // matches only if it is named in full.
-func NewFilter(keys, prefixes [][]byte) *Filter {
-	f := &Filter{keys: slices.Compact(sorted(keys))}
+func NewFilter(keys, prefixes [][]byte) *Filter { return NewFilterIn(0, keys, prefixes) }
+
+// NewFilterIn is NewFilter for keys and prefixes as the clients of a database name them.
+func NewFilterIn(database int, keys, prefixes [][]byte) *Filter {
+	keys, prefixes = inDatabase(database, keys), inDatabase(database, prefixes)
+	f := &Filter{keys: slices.Compact(sorted(keys)), hidden: database != 0}
 	for _, key := range keys {
 		if db, _, ok := keyspace.SplitDatabase(key); ok {
 			f.databases |= 1 << db
 		}
 	}
 	for _, p := range sorted(prefixes) {
-		f.databases |= 1
+		f.databases |= 1 << database
 		if n := len(f.prefixes); n == 0 || !strings.HasPrefix(p, f.prefixes[n-1]) {
 			f.prefixes = append(f.prefixes, p)
 		}
 	}
 	return f
+}
+
+func inDatabase(database int, keys [][]byte) [][]byte {
+	if database == 0 {
+		return keys
+	}
+	stored := make([][]byte, len(keys))
+	for i, key := range keys {
+		stored[i] = keyspace.InDatabase(database, key)
+	}
+	return stored
 }
 
 func sorted(list [][]byte) []string {
@@ -52,7 +68,7 @@ func (f *Filter) Matches(key []byte) bool {
 		return true
 	}
 	i, found := slices.BinarySearch(f.prefixes, k)
-	return (found || i > 0 && strings.HasPrefix(k, f.prefixes[i-1])) && !keyspace.Reserved(key)
+	return (found || i > 0 && strings.HasPrefix(k, f.prefixes[i-1])) && keyspace.Reserved(key) == f.hidden
 }
 
 // flushedBy reports whether an entry begins by deleting all keys of a database that the reader wants.

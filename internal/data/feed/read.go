@@ -1,6 +1,7 @@
 package feed
 
 import (
+	"bytes"
 	"errors"
 	"time"
 
@@ -12,11 +13,15 @@ type Event struct {
 	Op  Op
 	Key []byte // empty for Flush
 	// Value is that of a string that was set. Otherwise it is nil. A string in pieces has a value only
-	// if the key still has this revision, and a later event follows if it has not.
+	// if the key still has this revision, and a later event follows if it has not. For Attributes,
+	// Value is their record, and nil if the key has none any more.
 	Value []byte
 	// Revision is the index of the entry. It is 0 if the entry changes the key again: a write on
 	// condition of that revision would overwrite the later change unseen.
 	Revision uint64
+	// Kind and ExpireAt are those of a key that was set.
+	Kind     keyspace.Kind
+	ExpireAt int64
 
 	inPieces bool // the log has only the head of the value
 }
@@ -25,6 +30,8 @@ type Event struct {
 type Limits struct {
 	Events   int
 	NoValues bool
+	// Attributes asks for the events with that Op too.
+	Attributes bool
 	// ValueAt, if set, reads a string in pieces. It returns nil unless the key has that revision.
 	ValueAt func(key []byte, revision uint64) ([]byte, error)
 }
@@ -44,12 +51,12 @@ const (
 // Read returns the events after a position, and the position up to which it has returned them all.
 // It does not wait.
 func (f *Feed) Read(filter *Filter, after uint64, limits Limits) (events []Event, position uint64, err error) {
-	bytes, pinned, began := 0, 0, time.Now()
-	for end := f.log.Applied(); after < end && len(events) < limits.Events && bytes < maxEventBytes && pinned < maxPinnedBytes; after++ {
+	size, pinned, began := 0, 0, time.Now()
+	for end := f.log.Applied(); after < end && len(events) < limits.Events && size < maxEventBytes && pinned < maxPinnedBytes; after++ {
 		before := len(events)
 		e, err := f.Entry(after + 1)
 		if err == nil {
-			events = e.appendEvents(events, filter, !limits.NoValues)
+			events = e.appendEvents(events, filter, limits)
 			err = limits.joinPieces(events[before:])
 		}
 		if err != nil && before > 0 {
@@ -63,7 +70,7 @@ func (f *Feed) Read(filter *Filter, after uint64, limits Limits) (events []Event
 			return nil, after, err
 		}
 		for i := before; i < len(events); i++ {
-			bytes += len(events[i].Key) + len(events[i].Value)
+			size += len(events[i].Key) + len(events[i].Value)
 		}
 		if len(events) > before {
 			pinned += len(e.Data)
@@ -76,16 +83,29 @@ func (f *Feed) Read(filter *Filter, after uint64, limits Limits) (events []Event
 	return events, after, nil
 }
 
-func (e *Entry) appendEvents(events []Event, filter *Filter, values bool) []Event {
+// attributesPrefix begins the keys of the records with attributes.
+var attributesPrefix = keyspace.AttributesOf(nil)
+
+func (e *Entry) appendEvents(events []Event, filter *Filter, limits Limits) []Event {
+	values := !limits.NoValues
 	if filter.flushedBy(e) {
 		events = append(events, Event{Op: Flush, Revision: e.Index})
 	}
 	for i := range e.Changes {
 		c := &e.Changes[i]
+		if limits.Attributes {
+			if key, ok := bytes.CutPrefix(c.Key, attributesPrefix); ok && filter.Matches(key) {
+				event := Event{Op: Attributes, Key: key}
+				if c.Op == Set {
+					event.Value = c.Value
+				}
+				events = append(events, event)
+			}
+		}
 		if !filter.Matches(c.Key) {
 			continue
 		}
-		event := Event{Op: c.Op, Key: c.Key}
+		event := Event{Op: c.Op, Key: c.Key, Kind: keyspace.Kind(c.Kind), ExpireAt: c.ExpireAt}
 		if !e.Overwritten(i) {
 			event.Revision = e.Index
 		}
