@@ -77,7 +77,7 @@ func TestDatabasesKeepTheirKeysApart(t *testing.T) {
 	wantAnswers(t, one, "SELECT 1 → OK")
 	harness.Eventually(t, time.Minute, "the first write", func() error { return wantInt(one.Do("SETNX", "k", "one"), 1) })
 	wantAnswers(t, zero, "GET k → <nil>", "SET k zero → OK", "DBSIZE → 1", "SELECT 16 → DB index is out of range", "GET k → does not exist", "SELECT 0 → OK")
-	wantAnswers(t, one, "GET k → one", "CLIENT INFO → flags=N db=1 ", "CHANGES → only database 0", "CHANGES PREFIX k → only database 0",
+	wantAnswers(t, one, "GET k → one", "CLIENT INFO → flags=N db=1 ", "CHANGES AFTER 1 PREFIX k → [[set k one ",
 		"ONCE slot 1 INCR n → 1", "ONCE slot 1 INCR n → 1", "PEXPIRE n 100000 → 1", "KEYS n* → [n]",
 		"CONFIG GET databases → [databases 16]",
 		// A script begins in the connection's database, and its SELECT ends with it.

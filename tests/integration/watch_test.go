@@ -172,8 +172,8 @@ func TestListIsOneSnapshot(t *testing.T) {
 		}
 	}
 	stop()
-	if got := harness.MustCLI(t, time.Minute, "list", "p/", "--exact", "--addr", c.AddrList()).Stdout; strings.Count(got, "\n") != 11 || len(got) > 100 {
-		t.Errorf("list --exact prints %.200q", got)
+	if got := harness.MustCLI(t, time.Minute, "list", "p/", "--addr", c.AddrList()).Stdout; strings.Count(got, "\n") != 11 || len(got) > 100 {
+		t.Errorf("list prints %.200q", got)
 	}
 }
 

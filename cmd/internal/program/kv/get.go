@@ -14,6 +14,7 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/cmd/internal/snapshot"
 )
 
 // NewGet returns the command "get".
@@ -25,30 +26,34 @@ func NewGet() *cobra.Command {
 newline after it. A key that does not exist is an error (exit code 1).
 
 A collection has a line for each member, with tabs between a field and its value, a
-member and its score, or an id and its fields. Members are read in pages of a
-thousand, and each page is a separate snapshot.
+member and its score, or an id and its fields. The members are one consistent
+snapshot. If a collection of more than 100,000 members, or of more bytes than a reply
+may have, changes while it is read, the exit code is 1.
 
 JSON is one object as in "raftcask list", or one for each member, with "type".`,
 		func(cmd *cobra.Command, sdk *client.Client, args []string) error {
-			ctx, out, e := cmd.Context(), cmd.OutOrStdout(), client.Entry{Key: args[0]}
+			ctx, out, e := cmd.Context(), cmd.OutOrStdout(), snapshot.Key{Name: args[0], Type: "string"}
 			var err error
 			if withRevision || c.Output == cli.JSON {
-				e.Value, e.Revision, err = sdk.GetRevision(ctx, e.Key)
+				e.Value, e.Revision, err = sdk.GetRevision(ctx, e.Name)
 			} else {
-				e.Value, err = sdk.Get(ctx, e.Key)
+				e.Value, err = sdk.Get(ctx, e.Name)
 			}
-			switch refused, _ := errors.AsType[*client.ServerError](err); {
+			if err == nil && c.Output == cli.JSON {
+				e, err = snapshot.Describe(ctx, sdk, c.Database, e)
+			}
+			switch {
 			case errors.Is(err, client.ErrNotFound):
-				return fmt.Errorf("%q: not found%s", e.Key, cli.OtherDatabases(ctx, sdk, c.Database))
-			case refused != nil && refused.Code() == "WRONGTYPE" && withRevision:
-				return fmt.Errorf("%q is a collection, and --with-revision works only for strings", e.Key)
-			case refused != nil && refused.Code() == "WRONGTYPE":
-				return printMembers(ctx, out, sdk, e.Key, c.Output == cli.JSON)
+				return fmt.Errorf("%q: not found%s", e.Name, cli.OtherDatabases(ctx, sdk, c.Database))
+			case isWrongType(err) && withRevision:
+				return fmt.Errorf("%q is a collection, and --with-revision works only for strings", e.Name)
+			case isWrongType(err):
+				return printMembers(ctx, out, sdk, e.Name, c.Output == cli.JSON)
 			case err != nil:
 				return err
 			case c.Output == cli.JSON:
 				e.Value = append([]byte{}, e.Value...) // nil would be left out
-				return json.NewEncoder(out).Encode(entryObject(e))
+				return json.NewEncoder(out).Encode(keyObject(e))
 			case withRevision:
 				e.Value = fmt.Appendf(nil, "%d\n%s", e.Revision, e.Value)
 			}
@@ -74,20 +79,17 @@ func printMembers(ctx context.Context, to io.Writer, sdk *client.Client, key str
 		return fmt.Errorf("%q was replaced or deleted meanwhile: ask again", key)
 	}
 	out := bufio.NewWriter(to) // keeps an error for its Flush
-	for row, err := range members(ctx, sdk, key, kind) {
-		if err != nil {
-			return errors.Join(err, out.Flush())
-		}
+	err = eachMember(ctx, sdk, key, kind, func(row []string) {
 		if asJSON {
 			_ = json.NewEncoder(out).Encode(memberObject(key, kind, row)) // these types can always be encoded
-			continue
+			return
 		}
 		for i := range row {
 			row[i] = cli.PlainOrQuoted(row[i])
 		}
 		fmt.Fprintln(out, strings.Join(row, "\t"))
-	}
-	return out.Flush()
+	})
+	return errors.Join(err, out.Flush())
 }
 
 func memberObject(key, kind string, row []string) map[string]any {

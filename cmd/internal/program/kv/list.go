@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"iter"
 	"regexp"
 	"strings"
 	"unicode/utf8"
@@ -15,72 +14,73 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/cmd/internal/snapshot"
 )
 
 // NewList returns the command "list".
 func NewList() *cobra.Command {
-	var (
-		c      = cli.Connection{OnKeys: true}
-		o      client.RangeOptions
-		values bool
-		exact  bool
-	)
+	c := cli.Connection{OnKeys: true}
+	var o snapshot.Options
 	cmd := c.Command(true, "list [PREFIX]", "List the keys that begin with a prefix, in order",
-		`List the keys that begin with a prefix, in order, one on each line. Text that a
-terminal could misread is quoted. JSON has one object for each line, with "key",
-"value" and "revision"; bytes that are not UTF-8 are in "key_base64" and
-"value_base64" instead. Keys are read in pages of a thousand, and each page is a
-separate snapshot, unless you give --exact. With --values, a collection shows its type
-and length; "raftcask get" prints its members.`,
+		`List the keys that begin with a prefix, in order, one on each line. They are one
+consistent snapshot, so the output begins when all are read; a long listing waits in
+TMPDIR until then. Text that a terminal could misread is quoted. With --values, a
+collection shows its type and its present length; "raftcask get" prints its members.
+
+JSON has one object for each line, with "key", "value" and "revision"; bytes that are
+not UTF-8 are in "key_base64" and "value_base64" instead. With --values, it also has
+"raftcask_expires_at", "flags" and "lease", if the key has them.`,
 		func(cmd *cobra.Command, sdk *client.Client, args []string) error {
-			o.NoValues = !values
-			out := bufio.NewWriter(cmd.OutOrStdout())
-			pages := sdk.Pages(cmd.Context(), strings.Join(args, ""), o)
-			if exact {
-				if o.Separator != "" {
-					return cli.Usagef("list: --exact and --separator exclude each other")
-				}
-				pages = exactly(cmd.Context(), sdk, strings.Join(args, ""), values)
+			prefix, asJSON := strings.Join(args, ""), c.Output == cli.JSON
+			o.Database, o.Prefixes, o.Details = c.Database, []string{prefix}, o.Values && asJSON
+			keys, err := snapshot.Take(cmd.Context(), sdk, o)
+			if err != nil {
+				return err
 			}
-			count := 0
-			for page, err := range pages {
-				var collections map[string]collection
-				if err == nil && values {
-					collections, err = collectionsAmong(cmd.Context(), sdk, page.Entries)
-				}
-				if err != nil {
-					return err
-				}
-				for _, e := range page.Entries {
-					printEntry(out, e, collections[e.Key], c.Output == cli.JSON)
-				}
-				if err := out.Flush(); err != nil {
-					return err
-				}
-				count += len(page.Entries)
+			defer keys.Close()
+			count, err := printKeys(cmd.Context(), cmd.OutOrStdout(), sdk, keys, asJSON)
+			if err == nil && count == 0 {
+				explainEmptyList(cmd, sdk, prefix, c.Database)
 			}
-			if count == 0 {
-				explainEmptyList(cmd, sdk, strings.Join(args, ""), c.Database)
-			}
-			return nil
+			return err
 		})
 	cmd.ValidArgsFunction = completeKeys(&c)
-	cmd.Flags().BoolVar(&values, "values", false, "print the values too")
-	cmd.Flags().BoolVar(&exact, "exact", false, "list all keys as one consistent snapshot; they must fit into memory")
+	cmd.Flags().BoolVar(&o.Values, "values", false, "print the values too")
 	cmd.Flags().StringVar(&o.Separator, "separator", "", "show keys that have this `text` after the prefix as one folder")
 	return cmd
 }
 
-// exactly yields all keys as one page.
-func exactly(ctx context.Context, sdk *client.Client, prefix string, values bool) iter.Seq2[client.Page, error] {
-	return func(yield func(client.Page, error) bool) {
-		var opts []client.WatchOption
-		if !values {
-			opts = append(opts, client.WithoutValues())
+// printKeys prints the keys in batches, so that one request measures many collections.
+func printKeys(ctx context.Context, to io.Writer, sdk *client.Client, keys *snapshot.Snapshot, asJSON bool) (count int, _ error) {
+	const batchKeys, batchBytes = 1000, 1 << 20
+	out := bufio.NewWriterSize(to, 64<<10)
+	var batch []snapshot.Key
+	bytes := 0
+	flush := func() error {
+		lengths, err := lengthsOf(ctx, sdk, batch)
+		if err != nil {
+			return err
 		}
-		entries, _, err := sdk.List(ctx, prefix, opts...)
-		yield(client.Page{Entries: entries}, err)
+		for _, k := range batch {
+			printKey(out, k, lengths[k.Name], asJSON)
+		}
+		count += len(batch)
+		clear(batch)
+		batch, bytes = batch[:0], 0
+		return out.Flush()
 	}
+	err := keys.Each(ctx, func(k snapshot.Key) error {
+		batch = append(batch, k)
+		bytes += len(k.Name) + len(k.Value)
+		if len(batch) < batchKeys && bytes < batchBytes {
+			return nil
+		}
+		return flush()
+	})
+	if err == nil {
+		err = flush()
+	}
+	return count, err
 }
 
 // explainEmptyList names the likely mistake, if there is one.
@@ -95,31 +95,41 @@ func explainEmptyList(cmd *cobra.Command, sdk *client.Client, prefix string, dat
 // likeCollection matches a string that would be taken for a collection, unless it is quoted.
 var likeCollection = regexp.MustCompile(`^\(\w+ of \d+\)$`)
 
-// printEntry prints one line; in is zero for a string. The writer keeps an error for its Flush.
-func printEntry(w io.Writer, e client.Entry, in collection, asJSON bool) {
+// printKey prints one line; length is that of a collection. The writer keeps an error for its Flush.
+func printKey(w io.Writer, k snapshot.Key, length int64, asJSON bool) {
+	isCollection := lengthCommands[k.Type] != ""
 	switch {
 	case asJSON:
-		object := entryObject(e)
-		if in.kind != "" {
-			object["type"], object["length"] = in.kind, in.length
+		object := keyObject(k)
+		if isCollection {
+			object["type"], object["length"] = k.Type, length
 		}
 		_ = json.NewEncoder(w).Encode(object) // these types can always be encoded
-	case in.kind != "":
-		fmt.Fprintf(w, "%s\t(%s of %d)\n", cli.PlainOrQuoted(e.Key), in.kind, in.length)
-	case likeCollection.Match(e.Value):
-		fmt.Fprintf(w, "%s\t%q\n", cli.PlainOrQuoted(e.Key), e.Value)
-	case e.Value != nil:
-		fmt.Fprintf(w, "%s\t%s\n", cli.PlainOrQuoted(e.Key), cli.PlainOrQuoted(string(e.Value)))
+	case isCollection:
+		fmt.Fprintf(w, "%s\t(%s of %d)\n", cli.PlainOrQuoted(k.Name), k.Type, length)
+	case k.Value == nil:
+		fmt.Fprintln(w, cli.PlainOrQuoted(k.Name))
+	case likeCollection.Match(k.Value):
+		fmt.Fprintf(w, "%s\t%q\n", cli.PlainOrQuoted(k.Name), k.Value)
 	default:
-		fmt.Fprintln(w, cli.PlainOrQuoted(e.Key))
+		fmt.Fprintf(w, "%s\t%s\n", cli.PlainOrQuoted(k.Name), cli.PlainOrQuoted(string(k.Value)))
 	}
 }
 
-func entryObject(e client.Entry) map[string]any {
-	object := map[string]any{"revision": e.Revision}
-	addText(object, "key", []byte(e.Key))
-	if e.Value != nil {
-		addText(object, "value", e.Value)
+func keyObject(k snapshot.Key) map[string]any {
+	object := map[string]any{"revision": k.Revision}
+	addText(object, "key", []byte(k.Name))
+	if k.Value != nil {
+		addText(object, "value", k.Value)
+	}
+	if k.ExpiresMillis != 0 {
+		object[snapshot.ExpiryField] = snapshot.FormatExpiry(k.ExpiresMillis)
+	}
+	if k.Flags != 0 {
+		object["flags"] = k.Flags
+	}
+	if k.Lease != "" {
+		object["lease"] = k.Lease
 	}
 	return object
 }

@@ -4,40 +4,78 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
+	"maps"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/cmd/internal/snapshot"
 	"github.com/raftcask/raftcask/command"
 )
 
 // This file reads collections for get and list.
 
-// pageMembers is how many members one command reads.
-const pageMembers = 1000
+const (
+	// maxWholeMembers is the longest collection that one command reads, and so at one moment.
+	maxWholeMembers = 100_000
+	// pageMembers is how many members of a longer one a command reads.
+	pageMembers = 1000
+)
 
 // lengthCommands has the command that counts the members of each type of collection.
 var lengthCommands = map[string]string{"list": "LLEN", "hash": "HLEN", "set": "SCARD", "zset": "ZCARD", "stream": "XLEN"}
 
-// members yields the members of a collection, each as the columns of a line: an element; a field and
-// its value; a member and its score; an id with fields and values. Each page shows a moment of its
-// own.
-func members(ctx context.Context, sdk *client.Client, key, kind string) iter.Seq2[[]string, error] {
-	return func(yield func([]string, error) bool) {
+// eachMember passes the members of a collection to visit, each as the columns of a line: an element;
+// a field and its value; a member and its score; an id with fields and values. It fails unless they
+// are those of one moment.
+func eachMember(ctx context.Context, sdk *client.Client, key, kind string, visit func(row []string)) error {
+	reply, err := sdk.Do(ctx, lengthCommands[kind], key)
+	if length, _ := reply.(int64); err == nil && length <= maxWholeMembers {
+		err = readWhole(ctx, sdk, key, kind, visit)
+		if err == nil {
+			return nil
+		}
+	}
+	if _, refused := errors.AsType[*client.ServerError](err); err != nil && !refused {
+		return err
+	}
+	// The members may also have been too many bytes for one reply.
+	unchanged, err := snapshot.Unchanged(ctx, sdk, key, func() error {
 		for cursor := "0"; cursor != ""; {
 			rows, next, err := readPage(ctx, sdk, key, kind, cursor)
 			if err != nil {
-				yield(nil, err)
-				return
+				return err
 			}
 			for _, row := range rows {
-				if !yield(row, nil) {
-					return
-				}
+				visit(row)
 			}
 			cursor = next
 		}
+		return nil
+	})
+	if err == nil && !unchanged {
+		return fmt.Errorf("%q has changed while it was read in pages, so members may be missing or repeated: stop its writers, or read a copy that COPY has made", key)
 	}
+	return err
+}
+
+// readWhole reads a collection with one command.
+func readWhole(ctx context.Context, sdk *client.Client, key, kind string, visit func(row []string)) error {
+	reply, err := sdk.Do(ctx, map[string][]any{
+		"list": {"LRANGE", key, 0, -1}, "zset": {"ZRANGE", key, 0, -1, "WITHSCORES"}, "stream": {"XRANGE", key, "-", "+"},
+		"set": {"SMEMBERS", key}, "hash": {"HGETALL", key},
+	}[kind]...)
+	items, _ := reply.([]any)
+	for _, item := range items {
+		visit(columns(item))
+	}
+	fields, _ := reply.(map[any]any)
+	byName := func(a, b any) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) }
+	for _, field := range slices.SortedFunc(maps.Keys(fields), byName) {
+		visit(columns([]any{field, fields[field]}))
+	}
+	return err
 }
 
 // readPage returns the members from a cursor on, and the next cursor, or "" at the end.
@@ -92,52 +130,29 @@ func columns(reply any) (texts []string) {
 	return []string{fmt.Sprint(reply)}
 }
 
-// collection is what list shows in the place of a value.
-type collection struct {
-	kind   string
-	length int64
+// lengthsOf returns the present lengths of the collections among some keys.
+func lengthsOf(ctx context.Context, sdk *client.Client, keys []snapshot.Key) (map[string]int64, error) {
+	var batch client.Batch
+	var names []string
+	for _, k := range keys {
+		if command := lengthCommands[k.Type]; command != "" {
+			batch.Do(command, k.Name)
+			names = append(names, k.Name)
+		}
+	}
+	results, _ := sdk.Run(ctx, &batch) // each result has its error
+	lengths := map[string]int64{}
+	for i, result := range results {
+		n, err := result.Int()
+		if err != nil && !isWrongType(err) { // a collection that was replaced has no members left
+			return nil, err
+		}
+		lengths[names[i]] = n
+	}
+	return lengths, nil
 }
 
-// collectionsAmong finds the collections of a page. RANGE gives them no value.
-func collectionsAmong(ctx context.Context, sdk *client.Client, entries []client.Entry) (map[string]collection, error) {
-	var types, lengths client.Batch
-	var candidates, keys []string
-	for _, e := range entries {
-		if len(e.Value) == 0 && e.Revision != 0 {
-			types.Do("TYPE", e.Key)
-			candidates = append(candidates, e.Key)
-		}
-	}
-	found := map[string]collection{}
-	if len(candidates) == 0 {
-		return found, nil
-	}
-	kinds, err := sdk.Run(ctx, &types)
-	for i, kind := range kinds {
-		// After an error, as for a user without +type, the key looks like an empty string.
-		if name := fmt.Sprintf("%s", kind.Value); lengthCommands[name] != "" {
-			lengths.Do(lengthCommands[name], candidates[i])
-			found[candidates[i]], keys = collection{kind: name}, append(keys, candidates[i])
-		}
-	}
-	if len(keys) == 0 {
-		return found, ignoreRefusal(err)
-	}
-	counts, err := sdk.Run(ctx, &lengths)
-	for i, count := range counts {
-		n, failed := count.Int()
-		if failed != nil {
-			n = -1
-		}
-		found[keys[i]] = collection{found[keys[i]].kind, n}
-	}
-	return found, ignoreRefusal(err)
-}
-
-// ignoreRefusal returns nil for an error reply.
-func ignoreRefusal(err error) error {
-	if _, refused := errors.AsType[*client.ServerError](err); refused {
-		return nil
-	}
-	return err
+func isWrongType(err error) bool {
+	refused, ok := errors.AsType[*client.ServerError](err)
+	return ok && refused.Code() == "WRONGTYPE"
 }
