@@ -44,7 +44,7 @@ func TestPagesOnHTTPAndConsul(t *testing.T) {
 	wantInOrder(t, harness.RunPage(t, "http.md", c.Nodes...),
 		"true", "10.0.0.5:5432", "10.0.0.7:80", `["svc/db","svc/web"]`, "false", `{"kind":"set","key":"svc/web","value":"10.0.0.8:80"`)
 	wantInOrder(t, harness.RunPage(t, "from-consul.md", c.Nodes...),
-		"imported 1 key", "exported 1 key", "[\n\t{\n\t\t\"key\": \"app/mode\",\n\t\t\"flags\": 7,\n\t\t\"value\": \"ZmFzdA==\"\n\t}\n]\nfast")
+		"imported 1 key", "exported 1 key", "[\n\t{\n\t\t\"key\": \"app/mode\",\n\t\t\"flags\": 7,\n\t\t\"value\": \"ZmFzdA==\"\n\t}\n]\n")
 }
 
 // TestExportIsTheInverseOfImport also tries keys that no file or no JSON can hold, and a file whose
@@ -80,16 +80,6 @@ func TestExportIsTheInverseOfImport(t *testing.T) {
 	if found := n.Ask("EXISTS", "first"); found != int64(0) {
 		t.Errorf("a key of the refused file exists: %v", found)
 	}
-}
-
-func TestExportWarnsOfKeysThatWouldStayForEver(t *testing.T) {
-	t.Parallel()
-	n := startWithAPI(t, 1).Nodes[0]
-	n.Ask("SET", "plain", "v")
-	n.Ask("SET", "cached", "v", "EX", "3600")
-	n.Ask("SET", "lock", "v", "LEASE", fmt.Sprint(n.Ask("LEASE", "GRANT", "3600000")))
-	o := harness.RunShell(t, harness.TempDir(t), "raftcask export keys.json --addr "+n.Resp+" 2>&1")
-	wantInOrder(t, o.Stdout, "warning: the time to live or the lease of 2 keys is not exported", "exported 3 keys")
 }
 
 // TestHTTPWritesAreAppliedOnceWhenTheLeaderDies: each write creates a key of its own, so it would

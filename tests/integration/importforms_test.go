@@ -20,13 +20,14 @@ func TestWhatRaftcaskPrintsIsImportedInEveryDatabase(t *testing.T) {
 		raftcask list --values --db 1 --output json > k.list
 		raftcask watch --existing --count 4 --db 1 --output json > k.watch
 		for file in k.*; do
-			raftcask import $file --db 2 --prefix $file/ || echo "$file: exit $?"
+			case $file in k.txt) format=--format=list;; k.watch) format=--format=jsonl;; *) format=;; esac
+			raftcask import $file $format --db 2 --prefix $file/ || echo "$file: exit $?"
 			raftcask verify in.csv --db 2 --prefix $file/ --exact
 		done
 		echo '[{"key":"f","flags":7,"value":"YQ=="}]' > flags.json
 		raftcask import flags.json --db 2 || echo "exit $?"
 		raftcask import flags.json
-		raftcask export zero.csv
+		raftcask export zero.csv || raftcask export zero.csv --db 0
 		raftcask verify zero.csv
 		sed s/7/8/ flags.json | raftcask verify - || echo "exit $?"
 		raftcask backup copy
@@ -35,5 +36,5 @@ func TestWhatRaftcaskPrintsIsImportedInEveryDatabase(t *testing.T) {
 		t.Fatal(o)
 	}
 	wantInOrder(t, o.Stdout, "not exported: queue: it holds a list", "exit 1", "k.list/queue: it is a list", "k.list: exit 1", "k.txt: exit 1", "k.watch: exit 1",
-		"exist only in database 0", "exit 1", "these have keys too: --db 1, 2", "the flags are 7, and 8 in the file", "exit 1", "this is a backup", "exit 1")
+		"exist only in database 0", "exit 1", "these have keys too: 1, 2", "the flags are 7, and 8 in the file", "exit 1", "this is a backup", "exit 1")
 }

@@ -130,8 +130,8 @@ func TestExtremeKeysComeBackFromEachFileUnlessExportNamesThem(t *testing.T) {
 				t.Errorf("%s: %.40q is back: %t; export has named it: %t", name, k.name, back, named)
 			}
 		}
-		if warned := strings.Contains(said, "keeps no flags"); warned != (name == "tree") {
-			t.Errorf("%s: export has warned of lost flags: %t", name, warned)
+		if refused := strings.Contains(said, "cannot hold flags"); refused != (name == "tree" || name == "map") {
+			t.Errorf("%s: export has left out the key with flags: %t", name, refused)
 		}
 	}
 }

@@ -154,7 +154,7 @@ func TestRestoreWritesOnlyWhereItWasTold(t *testing.T) {
 	f.want("3", "SELECT 3", "GET k")
 	f.restore(0, "--all", `left out: database 1, list "jobs"`, "brought back 3 keys; 0 problems; left out 3 keys", "name one with --db and --key")
 
-	out := harness.MustCLI(t, time.Minute, "export", "-", "--format", "map", "--prefix", "b/", "--prefix", "none/", "--prefix", "a/", "--addr", f.node.Resp)
+	out := harness.MustCLI(t, time.Minute, "export", "-", "--format", "map", "--db", "0", "--prefix", "b/", "--prefix", "none/", "--prefix", "a/", "--addr", f.node.Resp)
 	if want := "{\n\t\"a/k\": \"0\",\n\t\"b/k\": \"0\"\n}\n"; out.Stdout != want {
 		t.Errorf("the export of two prefixes is %q", out.Stdout)
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/compressed"
 	"github.com/raftcask/raftcask/cmd/internal/redismove"
+	"github.com/raftcask/raftcask/cmd/internal/snapshot"
 )
 
 // destination takes the keys of an export.
@@ -152,21 +153,29 @@ func (e *fileExport) end(err error) error {
 	return err
 }
 
-const anyKey = "a .jsonl file can hold any key"
+const anyKey = "a .jsonl file (--format jsonl) can hold it"
+
+const errExpires = problem("it has an expiry time, and would never expire after an import; " + anyKey)
 
 func encodeConsul(p pair) (string, error) {
+	if p.expires() {
+		return "", errExpires
+	}
 	if strings.ContainsRune(p.key, utf8.RuneError) { // true for bytes that are not UTF-8 too
 		return "", problem("this form cannot hold a key that is not UTF-8; " + anyKey)
 	}
-	text, err := json.MarshalIndent(struct {
-		Key   string `json:"key"`
-		Flags uint64 `json:"flags"`
-		Value string `json:"value"`
-	}{p.key, p.flags, base64.StdEncoding.EncodeToString(p.value)}, "\t", "\t")
-	return string(text), err
+	key, err := json.Marshal(p.key)
+	value := base64.StdEncoding.EncodeToString(p.value)
+	if isWord(value) && !isText(string(p.value)) { // import would take it for a mistake
+		value = fmt.Sprintf(`\u%04x%s`, value[0], value[1:])
+	}
+	return fmt.Sprintf("{\n\t\t\"key\": %s,\n\t\t\"flags\": %d,\n\t\t\"value\": \"%s\"\n\t}", key, p.flags, value), err
 }
 
 func encodeMapEntry(p pair) (string, error) {
+	if p.expires() {
+		return "", errExpires
+	}
 	if !utf8.ValidString(p.key) || !utf8.Valid(p.value) || p.flags != 0 {
 		return "", problem("a map cannot hold flags, nor bytes that are not UTF-8; " + anyKey)
 	}
@@ -185,6 +194,9 @@ func encodeLine(p pair) (string, error) {
 	}
 	if p.flags != 0 {
 		object["flags"] = p.flags
+	}
+	if p.expires() {
+		object[snapshot.ExpiryField] = p.expiry.text()
 	}
 	return jsonOf(object) + "\n", nil
 }
@@ -218,12 +230,12 @@ func tableForm(separator rune) form {
 		return b.String()
 	}
 	cells := func(text string) (plain, encoded string) {
-		if !isText(text) || strings.Contains(text, "\r") || formula.MatchString(text) {
+		if !isText(text) || strings.Contains(text, "\r") || formula.MatchString(text) || spoiled.MatchString(text) {
 			return "", base64Mark + base64.StdEncoding.EncodeToString([]byte(text))
 		}
 		return text, ""
 	}
-	head := "\ufeff" + line("key", "value", "flags", "key_base64", "value_base64")
+	head := "\ufeff" + line("key", "value", "flags", "key_base64", "value_base64", snapshot.ExpiryField)
 	return form{head: head, empty: head, encode: func(p pair) (string, error) {
 		key, encodedKey := cells(p.key)
 		if strings.TrimSpace(p.key) != p.key { // the spaces would look like a mistake
@@ -235,7 +247,7 @@ func tableForm(separator rune) form {
 		if negativeNumber.Match(p.value) && !formula.MatchString(key+"-") {
 			value, encodedValue = string(p.value), ""
 		}
-		return line(key, value, strconv.FormatUint(p.flags, 10), encodedKey, encodedValue), nil
+		return line(key, value, strconv.FormatUint(p.flags, 10), encodedKey, encodedValue, p.expiry.text()), nil
 	}}
 }
 
@@ -267,19 +279,17 @@ func openTree(dir, prefix string) (destination, error) {
 	return &treeExport{root, prefix}, err
 }
 
-// isFolder reports whether a key stands for a folder, as Consul's UI makes them.
-func (p pair) isFolder() bool { return strings.HasSuffix(p.key, "/") && len(p.value) == 0 }
-
 func (e *treeExport) add(p pair) error {
 	rest := strings.TrimPrefix(p.key, e.prefix)
-	folder := p.isFolder()
 	switch {
-	case folder && rest == "":
-		return nil
+	case p.expires():
+		return errExpires
+	case p.flags != 0:
+		return problem("a directory cannot hold flags; " + anyKey)
+	case strings.HasSuffix(p.key, "/"): // Consul's UI makes such keys for its folders
+		return problem("no file has a name that ends in /; --exclude '*/' leaves such keys out, and " + anyKey)
 	case strings.HasPrefix(rest, "/"):
 		return problem(fmt.Sprintf("%q is no path below the directory; give --prefix %s", rest, printable(e.prefix+"/")))
-	case folder:
-		rest = strings.TrimSuffix(rest, "/")
 	}
 	path := filepath.FromSlash(rest)
 	unusable := func(name string) bool {
@@ -297,9 +307,7 @@ func (e *treeExport) add(p pair) error {
 	}
 	err := e.root.MkdirAll(filepath.Dir(path), 0o700)
 	var file *os.File
-	if err == nil && folder {
-		err = e.root.MkdirAll(path, 0o700)
-	} else if err == nil {
+	if err == nil {
 		file, err = e.root.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	}
 	switch {
@@ -309,8 +317,6 @@ func (e *treeExport) add(p pair) error {
 		return errFileName
 	case err != nil:
 		return err
-	case folder:
-		return e.mark(path, nil)
 	}
 	_, err = file.Write(p.value)
 	if err = errors.Join(err, file.Close()); err != nil {

@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
@@ -57,8 +58,7 @@ type pair struct {
 	key   string
 	value []byte
 	flags uint64
-
-	temporary bool // in an export: the key has a time to live or a lease
+	expiry
 }
 
 // dump is a file, or a part of one, of which every key can be stored.
@@ -66,6 +66,7 @@ type dump struct {
 	format  string // in which it was read
 	consul  bool   // the file has flags
 	pairs   []pair
+	expired int      // keys that are left out, because their expiry time has passed
 	skipped []string // a key and the reason
 	// problems has a key and the reason, for each key whose value the file lacks.
 	problems []string
@@ -83,7 +84,8 @@ type dumpParser struct {
 	asked       string // the value of --format
 	prefix      string
 	maxValue    int
-	linesBefore int // of the file, before text
+	linesBefore int       // of the file, before text
+	now         time.Time // keys that expire earlier are left out
 
 	text   string
 	d      *json.Decoder
@@ -91,6 +93,7 @@ type dumpParser struct {
 	top    int            // where the outermost JSON value around that element begins
 	seen   map[string]int // where each key is
 	valued bool           // some key of etcd has a value
+	dumped bool           // some row is from "cask dump --live"
 
 	lacking map[string]string // why the file lacks the value of a key
 	events  map[string]pair   // of a watch: the last state of each key that exists
@@ -109,13 +112,15 @@ func parseDump(data []byte, format, prefix string, maxValue int) (dump, error) {
 	if err := input.CheckUTF16(data); err != nil {
 		return dump{}, err
 	}
-	return parseText(input.DecodeExactly(data), 0, format, prefix, maxValue)
+	d, err := parseText(input.DecodeExactly(data), 0, format, prefix, maxValue, time.Now())
+	d.noteExpired()
+	return d, err
 }
 
 // parseText is parseDump for decoded text that follows some lines of its file.
-func parseText(text string, linesBefore int, format, prefix string, maxValue int) (dump, error) {
+func parseText(text string, linesBefore int, format, prefix string, maxValue int, now time.Time) (dump, error) {
 	read := func(plain bool) (*dumpParser, error) {
-		p := &dumpParser{asked: format, prefix: prefix, maxValue: maxValue, text: text, linesBefore: linesBefore, plain: plain, seen: map[string]int{}}
+		p := &dumpParser{asked: format, prefix: prefix, maxValue: maxValue, text: text, linesBefore: linesBefore, now: now, plain: plain, seen: map[string]int{}}
 		p.lacking, p.events, p.deleted = map[string]string{}, map[string]pair{}, map[string]bool{}
 		return p, p.parse()
 	}
@@ -189,15 +194,8 @@ func (p *dumpParser) parse() error {
 	exact := p.text
 	p.text = input.UnixLines(exact)
 	h, found := findHeader(p.text, csvSeparators)
-	listing := isListing(p.text, h, found)
-	switch {
-	case listing && !found:
-		return p.listing()
-	case listing && !blank(p.text[:h.offset]):
-		p.warnf("%s looks like a header, but is read as a key and its value, as the lines above it are", p.place(h.offset))
-		return p.listing()
-	case listing:
-		p.warnf(`%s is read as a header; if it is a key and its value, as "raftcask list" prints them, give --format list`, p.place(h.offset))
+	if isListing(p.text, h, found) && (!found || !blank(p.text[:h.offset])) {
+		return p.refuseBare(`a table without a header, such as the text of "raftcask list --values",`, formatList)
 	}
 	if found {
 		p.text = exact // a value keeps its line ends
@@ -211,7 +209,7 @@ func (p *dumpParser) parse() error {
 	if rest[0] == '[' || rest[0] == '{' {
 		return p.json() // names the mistake
 	}
-	return fmt.Errorf(`%w: %s has %.20q; import reads JSON, JSON lines, the output of "raftcask list --values", and CSV below a header such as key,value`,
+	return fmt.Errorf(`%w: %s has %.20q; import reads JSON, JSON lines, and CSV below a header such as key,value`,
 		errNoDump, p.place(len(p.text)-len(rest)), rest)
 }
 
@@ -239,7 +237,7 @@ func (p *dumpParser) parseAsAsked() error {
 
 // count refuses a file of too many keys.
 func (p *dumpParser) count() error {
-	if len(p.pairs)+len(p.skipped)+len(p.problems)+len(p.lacking)+len(p.events)+len(p.deleted) >= maxDumpKeys {
+	if len(p.pairs)+p.expired+len(p.skipped)+len(p.problems)+len(p.lacking)+len(p.events)+len(p.deleted) >= maxDumpKeys {
 		return fmt.Errorf("the file has more than %d keys; split it", maxDumpKeys)
 	}
 	return nil
@@ -264,7 +262,7 @@ func (p *dumpParser) check(key string, value []byte, flags uint64) (pair, error)
 	return pair{key: whole, value: value, flags: flags}, p.count()
 }
 
-func (p *dumpParser) add(key string, value []byte, flags uint64) error {
+func (p *dumpParser) add(key string, value []byte, flags uint64, e expiry) error {
 	checked, err := p.check(key, value, flags)
 	if err != nil {
 		return err
@@ -273,8 +271,20 @@ func (p *dumpParser) add(key string, value []byte, flags uint64) error {
 		return fmt.Errorf("the key %.100q is at %s too", key, p.place(first))
 	}
 	p.seen[key] = p.at
+	if e.passed(p.now) {
+		p.expired++
+		return nil
+	}
+	checked.expiry = e
 	p.pairs = append(p.pairs, checked)
 	return nil
+}
+
+// refuseBare refuses a file that does not tell which of its keys must expire, unless the user has
+// named its format.
+func (p *dumpParser) refuseBare(what, format string) error {
+	p.at = 0
+	return fmt.Errorf(`%s has no expiry times, flags or leases: use "raftcask export", or give --format %s to store its keys without them`, what, format)
 }
 
 // collectionTypes are the answers of TYPE for keys that are no strings.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/raftcask/raftcask/cmd/internal/snapshot"
 	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
@@ -75,7 +76,8 @@ func fieldsOf(text string) iter.Seq2[string, string] {
 
 // rowFields are the fields of the type row.
 var rowFields = strings.Fields(`key key_base64 value value_base64 revision cursor kind type length field member score id fields
-	field_base64 member_base64 encoding db flags namespace partition session lockindex createindex modifyindex`)
+	field_base64 member_base64 encoding db flags namespace partition session lockindex createindex modifyindex
+	lease ` + snapshot.ExpiryField + " " + ttlField)
 
 // checkFields refuses a row that package json would change without a word, and notes the fields
 // that mean nothing. A value that is an object stays as it was written, so its own fields do not
@@ -89,6 +91,9 @@ func (p *dumpParser) checkFields(element []byte) error {
 		case len(names) == maxFields:
 			return fmt.Errorf("an object has more than %d fields", maxFields)
 		case !slices.Contains(rowFields, name):
+			if mayMeanExpiry(name) && !meansNever(string(plainValue([]byte(value)))) {
+				return unclearExpiry("field", name)
+			}
 			if len(p.unknown) < 20 && !slices.Contains(p.unknown, name) {
 				p.unknown = append(p.unknown, name)
 			}

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -16,7 +17,9 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/compressed"
 )
 
-func load(data []byte) (dump, error) {
+func load(data []byte) (dump, error) { return loadAs(data, "") }
+
+func loadAs(data []byte, format string) (dump, error) {
 	unpacked, err := compressed.Open(bytes.NewReader(data))
 	if err != nil {
 		return dump{}, err
@@ -25,7 +28,16 @@ func load(data []byte) (dump, error) {
 	if err != nil {
 		return dump{}, err
 	}
-	return parseDump(data, "", "", 1<<10)
+	return parseDump(data, format, "", 1<<10)
+}
+
+// loadAsTold names the format if a refusal says that the file lacks expiry times.
+func loadAsTold(data []byte) (dump, error) {
+	d, err := load(data)
+	if told := regexp.MustCompile(`--format (\w+) to store its keys without them`).FindStringSubmatch(fmt.Sprint(err)); told != nil {
+		return loadAs(data, told[1])
+	}
+	return d, err
 }
 
 func valuesOf(d dump) map[string]string {
@@ -71,7 +83,7 @@ func TestEachFormIsReadHoweverItWasSaved(t *testing.T) {
 			"plain": []byte(text), "Windows": []byte("\ufeff" + crlf), "UTF-16": inUTF16("\ufeff"+crlf, binary.LittleEndian),
 			"blank lines": []byte("\n" + text + "\n\n"), "gzip": packed(text, ".gz"), "zstd": packed(text, ".zst"),
 		} {
-			if d, err := load(data); err != nil || !maps.Equal(valuesOf(d), want) || d.problems != nil {
+			if d, err := loadAsTold(data); err != nil || !maps.Equal(valuesOf(d), want) || d.problems != nil {
 				t.Errorf("%q, %s: %q, %q, %v", text, how, valuesOf(d), d.problems, err)
 			}
 		}
@@ -88,7 +100,7 @@ func TestKeysThatLookLikeSyntaxAreKeys(t *testing.T) {
 		`{"key":"k","value":"v"}`:            {"k": "v"},
 		`{"a":1.10,"A":1e400}`:               {"a": "1.10", "A": "1e400"},
 	} {
-		if d, err := load([]byte(text)); err != nil || !maps.Equal(valuesOf(d), want) {
+		if d, err := loadAsTold([]byte(text)); err != nil || !maps.Equal(valuesOf(d), want) {
 			t.Errorf("%q: %q, %v", text, valuesOf(d), err)
 		}
 	}
@@ -102,23 +114,53 @@ func TestCollectionsAreNamedAndNotStored(t *testing.T) {
 		`{"kind":"set","key":"q","value":"v"}{"kind":"set","key":"q","revision":3}`,
 		"key,type,value\nq,zset,\n",
 	} {
-		if d, err := load([]byte(text)); err != nil || len(d.pairs) > 0 || len(d.problems) != 1 || !strings.HasPrefix(d.problems[0], "q: ") {
+		if d, err := loadAsTold([]byte(text)); err != nil || len(d.pairs) > 0 || len(d.problems) != 1 || !strings.HasPrefix(d.problems[0], "q: ") {
 			t.Errorf("%q: %+v, %v", text, d, err)
 		}
 	}
 }
 
-func TestDoubtfulFilesGetAWarning(t *testing.T) {
+func TestWhatIsNoKeyIsNamed(t *testing.T) {
 	for text, want := range map[string]string{
-		`[{"key":"a","flags":0,"value":"true"}]`: "none of the values decodes to text",
-		`{"key":"YQ==","value":"YQ=="}`:          "look like base64",
-		"key,value,ttl\na,1,60\n":                `left out: ["ttl"]`,
-		"Title\nkey,value\n":                     `left out: "Title"`,
-		"key,value\na,1.23457E+11\n":             "a spreadsheet may have changed",
-		"Option\tContents\na\t1\n":               "is read as a key",
+		"key,value,note\na,1,60\n": `left out: ["note"]`,
+		"Title\nkey,value\n":       `left out: "Title"`,
 	} {
 		if d, err := load([]byte(text)); err != nil || !strings.Contains(strings.Join(d.warnings, ""), want) {
 			t.Errorf("%q: %q, %v", text, d.warnings, err)
+		}
+	}
+}
+
+func TestAmbiguousFileIsRefusedUntilItsFormatIsNamed(t *testing.T) {
+	const edited = "[\n\t{\n\t\t\"key\": \"a\",\n\t\t\"flags\": 0,\n\t\t\"value\": \"true\"\n\t}\n]\n"
+	for _, c := range []struct{ text, format, value string }{
+		{`[{"Key":"a","Flags":0,"Value":"5432","Session":""},{"Key":"b","Flags":0,"Value":"test"}]`, formatLines, "5432"},
+		{`[{"Key":"a","LockIndex":0,"Value":"deadbeef"},{"Key":"b","LockIndex":0,"Value":"c2VjcmV0cw=="}]`, formatLines, "deadbeef"},
+		{`[{"key":"a","flags":0,"value":"blog"}]`, formatLines, "blog"}, // it decodes to text
+		{`[{"key":"a","flags":0,"value":"myPass12"}]`, formatLines, "myPass12"},
+		{`[{"key":"a","value":"AP8K"}]`, formatConsul, "\x00\xff\n"},
+		{edited, formatLines, "true"},
+		{edited, formatConsul, "\xb6\xbb\x9e"},
+		{`{"key":"a","value":"YQ=="}`, formatLines, "YQ=="},
+		{`{"key":"a","value":"YQ=="}`, formatConsul, "a"},
+		{"key,value\na,1.23457E+11\n", formatCSV, "1.23457E+11"},
+		{"Option\tContents\na\t1\n", formatList, "1"},
+		{`{"kind":"set","key":"a","value":"1"}`, formatLines, "1"},
+		{`{"key":"YQ==","value":"MQ==","encoding":"base64"}`, formatLines, "1"},
+	} {
+		if d, err := load([]byte(c.text)); !strings.Contains(fmt.Sprint(err), "--format "+c.format) {
+			t.Errorf("%q is read as %q: %v", c.text, valuesOf(d), err)
+		}
+		if d, err := loadAs([]byte(c.text), c.format); err != nil || valuesOf(d)["a"] != c.value {
+			t.Errorf("%q with --format %s: %q, %v", c.text, c.format, valuesOf(d), err)
+		}
+	}
+}
+
+func TestExportedBytesWhoseBase64IsAWordComeBack(t *testing.T) {
+	for _, value := range []string{"\xb6\xbb\x9e", "nZ ", "\x00\xff\n"} { // true, blog and AP8K
+		if d, err := load(exported(t, formatConsul, "", []pair{{key: "a", value: []byte(value)}})); err != nil || valuesOf(d)["a"] != value {
+			t.Errorf("%q comes back as %q: %v", value, valuesOf(d), err)
 		}
 	}
 }
@@ -242,7 +284,7 @@ func exported(t *testing.T, format, packing string, pairs []pair) []byte {
 	return b.Bytes()
 }
 
-var awkward = []string{"=1+1", " @a", "+1", "-2+3", "-5", "a;=1", "a\n=1", "\t=1", "'=1", "a\r\nb", "a\nb", `"q", x`, "007", "é", "key", "#", " ", "\x00", "base64:YQ=="}
+var awkward = []string{"=1+1", " @a", "+1", "-2+3", "-5", "a;=1", "a\n=1", "\t=1", "'=1", "a\r\nb", "a\nb", `"q", x`, "007", "é", "key", "#", " ", "\x00", "base64:YQ==", "#N/A", "1.5E+11"}
 
 func TestExportsImportBackUnchanged(t *testing.T) {
 	for _, format := range []string{"consul", "jsonl", "csv", "tsv", "map"} {
@@ -279,22 +321,22 @@ func TestNameOfAFileNeverBecomesADirectory(t *testing.T) {
 	}
 }
 
-func TestFolderKeysBecomeDirectories(t *testing.T) {
+func TestDirectoryRefusesKeysThatWouldNotComeBackWhole(t *testing.T) {
 	dir := t.TempDir()
 	to, err := openTree(dir, "app/")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = to.end(nil) }()
-	for _, key := range []string{"app/", "app/db/", "app/db/host", "app/none/"} {
-		if err := to.add(pair{key: key}); err != nil {
-			t.Errorf("%s: %v", key, err)
+	for want, p := range map[string]pair{
+		"cannot hold flags": {key: "app/a", flags: 7}, "an expiry time": {key: "app/b", expiry: expiry{atMillis: 1}},
+		"ends in /": {key: "app/"}, "--exclude '*/'": {key: "app/db/"}, "--prefix app//": {key: "app//x"},
+	} {
+		if err := to.add(p); !isProblem(err) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", p.key, err)
 		}
 	}
-	if info, err := os.Stat(filepath.Join(dir, "none")); err != nil || !info.IsDir() {
-		t.Errorf("%v, %v", info, err)
-	}
-	if err := to.add(pair{key: "app//x"}); err == nil || !strings.Contains(err.Error(), "--prefix app//") {
-		t.Error(err)
+	if entries, err := os.ReadDir(dir); err != nil || len(entries) > 0 {
+		t.Errorf("%v, %v", entries, err)
 	}
 }

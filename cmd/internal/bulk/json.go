@@ -60,6 +60,14 @@ func (p *dumpParser) json() (err error) {
 		p.warnf("these fields are left out: %.40q", p.unknown)
 	}
 	p.format = cmp.Or(p.format, p.asked, formatLines)
+	switch {
+	case p.asked != "":
+		return nil
+	case p.watched:
+		return p.refuseBare(`the output of "raftcask watch"`, formatLines)
+	case p.dumped:
+		return p.refuseBare(`the output of "raftcask cask dump"`, formatLines)
+	}
 	return p.checkBase64()
 }
 
@@ -142,7 +150,7 @@ func (p *dumpParser) plainMap() error {
 		if err := input.CheckJSON([]byte(p.text[p.at:p.d.InputOffset()])); err != nil {
 			return err
 		}
-		if err := p.add(key, plainValue(value), 0); err != nil {
+		if err := p.add(key, plainValue(value), 0, expiry{}); err != nil {
 			return err
 		}
 	}
@@ -153,7 +161,7 @@ func (p *dumpParser) plainMap() error {
 // plainValue returns the text in a string, and any other JSON as it was written, without spaces.
 func plainValue(value json.RawMessage) []byte {
 	var text string
-	if json.Unmarshal(value, &text) == nil {
+	if value == nil || json.Unmarshal(value, &text) == nil {
 		return []byte(text)
 	}
 	compact := bytes.NewBuffer(make([]byte, 0, len(value)+1)) // json.Compact would allocate five times that
@@ -182,6 +190,10 @@ type row struct {
 	Encoding string // of "cask dump --live"
 	DB       int
 
+	ExpiresAt json.RawMessage `json:"raftcask_expires_at"`
+	TTL       json.RawMessage `json:"raftcask_ttl"`
+	Lease     json.RawMessage
+
 	Flags                               *uint64
 	Namespace, Partition, Session       string
 	LockIndex, CreateIndex, ModifyIndex *uint64
@@ -204,6 +216,7 @@ func (p *dumpParser) row(element []byte, listed bool) error {
 	}
 	r.Key, p.encoded.flags = string(r.Name), p.encoded.flags || r.Flags != nil || r.fromAPI()
 	if r.Encoding == "base64" {
+		p.dumped = true
 		r.KeyBase64, r.ValueBase64 = new(r.Key), new(string(plainValue(r.Value)))
 		r.Key, r.Value = "", nil
 	}
@@ -229,9 +242,13 @@ func (p *dumpParser) row(element []byte, listed bool) error {
 		return p.addCollection(r.Key, r.Type)
 	case r.Type != "" && r.Type != "string", r.Field != nil, r.FieldBase64 != nil:
 		return fmt.Errorf(`the key %.100q is no string: it has a "field", or another "type"`, key)
-	case r.Session != "": // without its session, a lock would be held for ever
-		p.skipped = append(p.skipped, printable(r.Key)+": a session holds it, so its owner must write it again")
+	case r.Session != "", !meansNever(string(plainValue(r.Lease))): // without it, a lock would be held for ever
+		p.skipped = append(p.skipped, printable(r.Key)+": a lease or a session holds it, so its owner must write it again")
 		return p.count()
+	}
+	e, err := parseExpiry(string(plainValue(r.ExpiresAt)), string(plainValue(r.TTL)))
+	if err != nil {
+		return err
 	}
 	value, err := p.valueOf(&r, consul)
 	var flags uint64
@@ -252,7 +269,7 @@ func (p *dumpParser) row(element []byte, listed bool) error {
 	if !consul && r.Revision == nil && r.Type == "" && r.ValueBase64 == nil {
 		p.encoded.notePlain(value)
 	}
-	return p.add(r.Key, value, flags)
+	return p.add(r.Key, value, flags, e)
 }
 
 // valueOf returns nil if the row has no value.
@@ -272,7 +289,7 @@ func (p *dumpParser) valueOf(r *row, encoded bool) ([]byte, error) {
 	if err != nil || r.Value[0] != '"' {
 		return nil, fmt.Errorf("the value of %.100q is %w: %s", r.Key, errNotBase64, plainForms)
 	}
-	p.encoded.note(text, value)
+	p.encoded.note(r.Key, string(r.Value[1:len(r.Value)-1]), value)
 	return value, nil
 }
 
@@ -318,59 +335,6 @@ func (p *dumpParser) event(kind, key string, value []byte) error {
 		return fmt.Errorf("%.40q is no kind of event", kind)
 	}
 	return p.count()
-}
-
-const plainForms = `a list, and rows with "flags", are Consul's form, whose values are base64; for plain text, give --format jsonl`
-
-var errNotBase64 = errors.New("not base64")
-
-// base64Values collects the signs that values in Consul's form were meant as plain text. Words such
-// as true and 8080 are valid base64.
-type base64Values struct {
-	text, binary int
-	word         string // a value that looks like a word or a number, and does not decode to text
-	flags        bool   // some row has flags, as all that Consul writes have
-
-	// The opposite mistake: rows whose values are read as text, and those of them that look encoded.
-	plain, likeEncoded int
-}
-
-var wordOrNumber = regexp.MustCompile(`^([A-Z]?[a-z/]+[0-9]*|[0-9]+|TRUE|INFO|WARN|PROD)$`)
-
-func (b *base64Values) note(encoded string, value []byte) {
-	switch {
-	case len(value) == 0:
-	case isText(string(value)):
-		b.text++
-	default:
-		if b.binary++; b.word == "" && wordOrNumber.MatchString(encoded) {
-			b.word = encoded
-		}
-	}
-}
-
-func (b *base64Values) notePlain(value []byte) {
-	if len(value) == 0 {
-		return
-	}
-	b.plain++
-	if decoded, err := base64.StdEncoding.Strict().DecodeString(string(value)); err == nil && isText(string(decoded)) {
-		b.likeEncoded++
-	}
-}
-
-func (p *dumpParser) checkBase64() error {
-	switch b := p.encoded; {
-	case p.asked != "":
-	case b.word != "" && !b.flags:
-		p.at = 0
-		return fmt.Errorf(`the value %.40q does not decode to text, so it seems to be %w: %s; if it is base64, give --format consul`, b.word, errNotBase64, plainForms)
-	case b.binary > 0 && b.text == 0:
-		p.warnf("none of the values decodes to text: %s", plainForms)
-	case b.plain > 0 && b.likeEncoded == b.plain:
-		p.warnf("all values look like base64, but are read as text; to decode them, name the fields key_base64 and value_base64")
-	}
-	return nil
 }
 
 // isText reports whether text is UTF-8 without control characters other than tabs and line ends.
@@ -498,5 +462,5 @@ func (p *dumpParser) etcdPair(element []byte) error {
 	if err != nil {
 		return fmt.Errorf("the value of %.100q is not base64", key)
 	}
-	return p.add(string(key), value, 0)
+	return p.add(string(key), value, 0, expiry{})
 }

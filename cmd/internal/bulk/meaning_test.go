@@ -33,7 +33,7 @@ func TestFilesAreReadAsTheirAuthorsMeantThem(t *testing.T) {
 		{"key,value\n# staging, old\na,1\n", "", keys{"a": "1"}, formatCSV, "# staging, old"},
 		{"key,value\n#fff,white\n\"# a\",1\n", "", keys{"#fff": "white", "# a": "1"}, formatCSV, `"#fff" is read as a key`},
 		{"value,key\n# Heading,a\n", "", keys{"a": "# Heading"}, formatCSV, ""},
-		{"name\tvalue\nother\tx\n", "", keys{"other": "x"}, formatTSV, "--format list"},
+		{"name\tvalue\nother\tx\n", "", keys{"other": "x"}, formatTSV, ""},
 		{"name\tvalue\nother\tx\n", formatList, keys{"name": "value", "other": "x"}, formatList, ""},
 		{"{}\t1\n", formatList, keys{"{}": "1"}, formatList, ""},
 		{`{"key":"a","value":"1","comment":"x"}` + "\n" + `{"key":7,"value":{"id":1,"ID":2}}`, "", keys{"a": "1", "7": `{"id":1,"ID":2}`}, formatLines, `["comment"]`},

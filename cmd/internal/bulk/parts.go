@@ -14,6 +14,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 )
 
 const (
@@ -25,7 +26,9 @@ const (
 
 var (
 	exportedConsul = regexp.MustCompile(`^\[\n\t\{\n\t\t"key": "(\\.|[^"\\])*(",\n\t\t"flags":|[^:]{0,14}$)`)
-	exportedLines  = regexp.MustCompile(`^\{("flags":\d+,)?"key(_base64)?":"(\\.|[^"\\])*(","type":"string",|.{0,18}$)`)
+	exportedLines  = regexp.MustCompile(`^\{("flags":\d+,)?"key(_base64)?":"(\\.|[^"\\])*(","(type":"string",|raftcask_expires_at":)|.{0,23}$)`)
+	// Release 0.12 and earlier wrote no column of expiry times.
+	exportedTable = regexp.MustCompile(`^\x{feff}key([,\t])value.flags.key_base64.value_base64(.raftcask_expires_at)?\n`)
 
 	errNotAsExported = errors.New("a file of this size must be as export writes it")
 )
@@ -40,10 +43,9 @@ func exportedFormat(head []byte) string {
 		return formatLines
 	case exportedMap.Match(head):
 		return formatMap
-	case bytes.HasPrefix(head, []byte(formOf(formatCSV).head)):
-		return formatCSV
-	case bytes.HasPrefix(head, []byte(formOf(formatTSV).head)):
-		return formatTSV
+	}
+	if header := exportedTable.FindSubmatch(head); header != nil {
+		return map[string]string{",": formatCSV, "\t": formatTSV}[string(header[1])]
 	}
 	return ""
 }
@@ -51,8 +53,10 @@ func exportedFormat(head []byte) string {
 // checkParts checks all of an exported file. The result reads the file again for its keys.
 func (s *sourceFile) checkParts(ctx context.Context, prefix string, maxValue int) (*checkedDump, error) {
 	all := &checkedDump{dump: dump{format: s.exported}, inParts: true}
-	err := s.eachPart(ctx, prefix, maxValue, func(part dump) error {
+	now := time.Now() // both readings must leave out the same expired keys
+	err := s.eachPart(ctx, prefix, maxValue, now, func(part dump) error {
 		all.note(part)
+		all.expired += part.expired
 		for _, warning := range part.warnings {
 			if len(all.warnings) < maxWarnings && !slices.Contains(all.warnings, warning) {
 				all.warnings = append(all.warnings, warning)
@@ -60,9 +64,10 @@ func (s *sourceFile) checkParts(ctx context.Context, prefix string, maxValue int
 		}
 		return nil
 	})
+	all.noteExpired()
 	all.each = func(visit func(pair) error) error {
 		keys := 0
-		err := s.eachPart(ctx, prefix, maxValue, func(part dump) error {
+		err := s.eachPart(ctx, prefix, maxValue, now, func(part dump) error {
 			keys += len(part.pairs)
 			return part.eachPair(visit)
 		})
@@ -74,22 +79,22 @@ func (s *sourceFile) checkParts(ctx context.Context, prefix string, maxValue int
 	return all, err
 }
 
-func (s *sourceFile) eachPart(ctx context.Context, prefix string, maxValue int, visit func(dump) error) error {
+func (s *sourceFile) eachPart(ctx context.Context, prefix string, maxValue int, now time.Time, visit func(dump) error) error {
 	in, err := s.rewind()
 	if err != nil {
 		return err
 	}
-	asked := ""
-	if s.exported == formatConsul { // one part must not be classified by whether its values are text
-		asked = formatConsul
+	parts, last := partReader{in: in, format: s.exported, form: formOf(s.exported)}, ""
+	head, _ := in.Peek(in.Size()) // the first part meets the error again
+	if header := exportedTable.Find(head); header != nil {
+		parts.form.head = string(header)
 	}
-	parts, last := partReader{in: in, format: s.exported}, ""
 	for !parts.ended && ctx.Err() == nil {
 		text, linesBefore, err := parts.next()
 		if err != nil {
 			return err
 		}
-		part, err := parseText(text, linesBefore, asked, prefix, maxValue)
+		part, err := parseText(text, linesBefore, s.asked, prefix, maxValue, now)
 		if err != nil {
 			return err
 		}
@@ -113,6 +118,7 @@ func (s *sourceFile) eachPart(ctx context.Context, prefix string, maxValue int, 
 type partReader struct {
 	in     *bufio.Reader
 	format string
+	form   form
 	lines  int // that were read
 	ended  bool
 }
@@ -120,7 +126,7 @@ type partReader struct {
 // next returns a part, and what to add to its line numbers to get those of the file.
 func (r *partReader) next() (text string, linesBefore int, _ error) {
 	var part strings.Builder
-	f := formOf(r.format)
+	f := r.form
 	if r.lines > 0 {
 		part.WriteString(strings.TrimSuffix(f.head, "\t")) // the next line has that tab
 		linesBefore = r.lines - strings.Count(f.head, "\n")

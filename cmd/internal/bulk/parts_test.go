@@ -41,7 +41,9 @@ func TestLongExportComesBackWithoutBeingLoaded(t *testing.T) {
 		}
 		var got []pair
 		err = d.each(func(p pair) error { got = append(got, p); return nil })
-		same := func(a, b pair) bool { return a.key == b.key && a.flags == b.flags && bytes.Equal(a.value, b.value) }
+		same := func(a, b pair) bool {
+			return a.key == b.key && a.flags == b.flags && a.expiry == b.expiry && bytes.Equal(a.value, b.value)
+		}
 		if err != nil || !slices.EqualFunc(got, want, same) {
 			t.Errorf("%s: %d keys differ from the %d exported: %v", format, len(got), len(want), err)
 		}
@@ -49,13 +51,24 @@ func TestLongExportComesBackWithoutBeingLoaded(t *testing.T) {
 }
 
 func TestExportIsRecognizedWithAFirstKeyOfAnyLength(t *testing.T) {
-	for _, format := range []string{formatConsul, formatLines} {
-		file, _ := writeAccepted(t, format, []pair{{key: strings.Repeat("\"é:\n", 20), flags: 7}})
+	for i, format := range []string{formatConsul, formatLines, formatLines} {
+		first := pair{key: strings.Repeat("\"é:\n", 20), flags: 7, expiry: expiry{atMillis: []int64{0, 0, 1}[i]}}
+		file, _ := writeAccepted(t, format, []pair{first})
 		for n := 30; n <= len(file); n++ {
 			if exportedFormat(file[:n]) != format {
 				t.Errorf("%q is not taken for %s", file[:n], format)
 			}
 		}
+	}
+}
+
+func TestLongTableWithoutExpiryTimesIsNotLoaded(t *testing.T) {
+	file := []byte("\ufeffkey,value,flags,key_base64,value_base64\n")
+	for i := range 3 {
+		file = fmt.Appendf(file, "%d,%s,0,,\n", i, strings.Repeat("v", partBytes))
+	}
+	if d, err := checkPiped(t, file); err != nil || !d.inParts || d.keys != 3 {
+		t.Errorf("%v", err)
 	}
 }
 

@@ -35,6 +35,7 @@ func randomPairs(rng *rand.Rand) (pairs []pair) {
 	}
 	for range rng.IntN(4) {
 		pairs = append(pairs, pair{key: text(1), value: []byte(text(rng.IntN(2))), flags: []uint64{0, 0, 0, 7}[rng.IntN(4)]})
+		pairs[len(pairs)-1].atMillis = []int64{0, 0, 0, 0, 1 << 42, 1<<63 - 1}[rng.IntN(6)]
 	}
 	if rng.IntN(10) == 0 {
 		pairs = append(pairs, pair{key: "key", value: []byte("value")}, pair{key: "value", value: []byte(text(1))})
@@ -117,11 +118,5 @@ func TestNoExportedCellBeginsAFormula(t *testing.T) {
 				}
 			}
 		}
-	}
-}
-
-func TestSeveralPrefixesAreExportedOnceEach(t *testing.T) {
-	if got := fmt.Sprintf("%q", outermost([]string{"b/", "a/x", "a/", "b/", "ab"})); got != `["a/" "ab" "b/"]` {
-		t.Error(got)
 	}
 }

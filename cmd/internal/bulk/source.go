@@ -26,6 +26,7 @@ const signatureBytes = 10
 type sourceFile struct {
 	rdb      *redismove.File
 	exported string // the format in which export seems to have written it
+	asked    string // the value of --format
 	text     []byte
 
 	given, copied *os.File // nil if there is none
@@ -43,10 +44,6 @@ func (o *options) openSource(cmd *cobra.Command, source string) (_ *sourceFile, 
 	if err := s.read(cmd.Context(), from, o.format); err != nil {
 		s.close()
 		return nil, withRemedy(err, source)
-	}
-	if s.rdb == nil && o.exclude.Any() {
-		s.close()
-		return nil, errExclude
 	}
 	if s.rdb != nil {
 		cli.Say(cmd.ErrOrStderr(), "%s is read as an RDB file", sourceName(source))
@@ -103,7 +100,7 @@ func (s *sourceFile) readText(ctx context.Context, in *bufio.Reader, format stri
 				err = s.copy(ctx, in)
 			}
 			if err == nil || s.copied != nil { // without a temporary directory, memory may still do
-				s.exported = exported
+				s.exported, s.asked = exported, format
 				return err
 			}
 		}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/raftcask/raftcask/cmd/internal/snapshot"
 	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
@@ -21,14 +22,16 @@ const maxTitleLines = 50
 type header struct {
 	offset int // in the text
 	dialect
-	cells   []string       // as they were written
-	columns map[string]int // the position of each column that has a meaning
+	cells      []string       // as they were written
+	columns    map[string]int // the position of each column that has a meaning
+	likeExpiry []int          // the other columns whose names may mean that keys expire
 }
 
 // columnNames has the names of each column, the best one first.
 var columnNames = map[string][]string{
 	"key": {"key", "keys", "name", "setting"}, "value": {"value", "values", "val"},
 	"key_base64": {"key_base64"}, "value_base64": {"value_base64"}, "flags": {"flags"}, "type": {"type"},
+	snapshot.ExpiryField: {snapshot.ExpiryField}, ttlField: {ttlField},
 }
 
 // findHeader returns the first line that names a column of keys and one of values.
@@ -46,7 +49,7 @@ func findHeader(text, separators string) (header, bool) {
 			if r.next() != nil { // a title need not be valid CSV
 				continue
 			}
-			h := header{offset, r.dialect, r.cells, findColumns(r.cells)}
+			h := header{offset: offset, dialect: r.dialect, cells: r.cells, columns: findColumns(r.cells)}
 			listed := slices.ContainsFunc(h.cells, func(cell string) bool { return strings.Contains(strings.TrimSpace(cell), "\t") })
 			if !listed && (h.has("key") || h.has("key_base64")) && (h.has("value") || h.has("value_base64")) {
 				// Spaces are padding only if the header has them too.
@@ -121,6 +124,11 @@ func (p *dumpParser) table(h header) error {
 		p.format = formatTSV
 	}
 	p.consul = h.has("flags")
+	for i, name := range h.cells {
+		if mayMeanExpiry(name) {
+			h.likeExpiry = append(h.likeExpiry, i)
+		}
+	}
 	for r := (rowReader{dialect: h.dialect, rest: rows}); ; {
 		if r.rest = strings.TrimLeft(r.rest, "\r\n"); r.rest == "" {
 			return nil
@@ -205,6 +213,12 @@ func (p *dumpParser) tableRow(h header, cells []string) error {
 			return fmt.Errorf("the cell %.40q has U+FFFD, which stands for bytes that were lost when the file was written", cell)
 		}
 	}
+	for _, i := range h.likeExpiry {
+		if i < len(cells) && !meansNever(cells[i]) {
+			return unclearExpiry("column", h.cells[i])
+		}
+	}
+	e, expiryErr := parseExpiry(h.cell(cells, snapshot.ExpiryField), h.cell(cells, ttlField))
 	key, keyErr := eitherForm("key", h.cell(cells, "key"), h.encoded(cells, "key_base64"))
 	value, valueErr := eitherForm("value", h.cell(cells, "value"), h.encoded(cells, "value_base64"))
 	flags, flagsErr := strconv.ParseUint("0"+strings.TrimSpace(h.cell(cells, "flags")), 10, 64)
@@ -213,19 +227,21 @@ func (p *dumpParser) tableRow(h header, cells []string) error {
 		return keyErr
 	case valueErr != nil:
 		return valueErr
+	case expiryErr != nil:
+		return expiryErr
 	case flagsErr != nil:
 		return fmt.Errorf("the flags of %.100q must be a whole number", key)
 	case slices.Contains(collectionTypes, kind):
 		return p.addCollection(string(key), kind)
 	case len(cells) <= h.columns["value"]:
 		return fmt.Errorf("the row of %.100q has no value: end it in %q if the value is empty", key, h.separator)
-	case spoiled.Match(value):
-		p.warnf("%s: a spreadsheet may have changed the value to %.40q", printable(string(key)), value)
+	case p.asked == "" && spoiled.MatchString(h.cell(cells, "value")):
+		return fmt.Errorf("a spreadsheet may have changed the value of %.100q to %.40q: open the columns as text, or give --format %s if the value is right", key, value, p.format)
 	}
 	if text := h.cell(cells, "key"); text != strings.TrimSpace(text) {
 		p.warnf("the key %.100q begins or ends with a space", text)
 	}
-	return p.add(string(key), value, flags)
+	return p.add(string(key), value, flags, e)
 }
 
 // isListing reports whether text may be the output of "raftcask list --values": each line has one
@@ -249,16 +265,10 @@ func isListing(text string, h header, found bool) bool {
 	return true
 }
 
-var (
-	listedCollection = regexp.MustCompile(`^\((` + strings.Join(collectionTypes, "|") + `) of \d+\)$`)
-	likeHeader       = regexp.MustCompile(`^\s*\p{Lu}[\p{Ll} ]+\t\p{Lu}[\p{Ll} ]+\n`)
-)
+var listedCollection = regexp.MustCompile(`^\((` + strings.Join(collectionTypes, "|") + `) of \d+\)$`)
 
 func (p *dumpParser) listing() error {
 	p.format = formatList
-	if first := likeHeader.FindString(p.text); first != "" && p.asked == "" {
-		p.warnf("%.60q is read as a key and its value; a header must name the columns key and value", strings.TrimSpace(first))
-	}
 	for line := range strings.Lines(p.text) {
 		if line == "\n" {
 			p.at++
@@ -279,7 +289,7 @@ func (p *dumpParser) listing() error {
 				return err
 			}
 		default:
-			if err := p.add(key, []byte(value), 0); err != nil {
+			if err := p.add(key, []byte(value), 0, expiry{}); err != nil {
 				return err
 			}
 		}
