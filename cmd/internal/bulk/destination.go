@@ -271,6 +271,9 @@ func openTree(dir, prefix string) (destination, error) {
 	} else if len(entries) > 0 {
 		return nil, fmt.Errorf("%s is not empty: export overwrites nothing", printable(dir))
 	}
+	if err := os.Chmod(dir, 0o700); err != nil { // the names of its files are the keys
+		return nil, fmt.Errorf("the directory cannot be made private, so name a new one inside it: %w", err)
+	}
 	dir, err := realPath(dir)
 	if err != nil {
 		return nil, err

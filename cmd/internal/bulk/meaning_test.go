@@ -3,6 +3,7 @@ package bulk
 import (
 	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -98,5 +99,20 @@ func TestExportOntoAFileSaysSo(t *testing.T) {
 	file := filepath.Join(writeFiles(t, map[string]string{"out": ""}), "out")
 	if _, err := openTree(file, ""); err == nil || !strings.Contains(err.Error(), "out is a file") {
 		t.Error(err)
+	}
+}
+
+func TestOthersCannotReadTheKeysOfAnExportIntoAnExistingDirectory(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.Chmod(dir, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	to, err := openTree(dir, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = to.end(nil) }()
+	if info, err := os.Stat(dir); err != nil || info.Mode().Perm() != 0o700 {
+		t.Errorf("%v, %v", info, err)
 	}
 }
