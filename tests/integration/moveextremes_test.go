@@ -129,8 +129,11 @@ func TestExtremeKeysComeBackFromEachFileUnlessExportNamesThem(t *testing.T) {
 			if back == named || !back && holdsAnyString && k.read[0] == "GET" {
 				t.Errorf("%s: %.40q is back: %t; export has named it: %t", name, k.name, back, named)
 			}
+			if at := target.Do("PEXPIRETIME", k.name); back && at != k.expireAt {
+				t.Errorf("%s: %.40q expires at %v, want %d", name, k.name, at, k.expireAt)
+			}
 		}
-		if refused := strings.Contains(said, "cannot hold flags"); refused != (name == "tree" || name == "map") {
+		if refused := strings.Contains(said, "key5: a directory cannot hold flags"); refused != (name == "tree") {
 			t.Errorf("%s: export has left out the key with flags: %t", name, refused)
 		}
 	}

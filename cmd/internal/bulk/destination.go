@@ -285,10 +285,10 @@ func openTree(dir, prefix string) (destination, error) {
 func (e *treeExport) add(p pair) error {
 	rest := strings.TrimPrefix(p.key, e.prefix)
 	switch {
-	case p.expires():
-		return errExpires
 	case p.flags != 0:
 		return problem("a directory cannot hold flags; " + anyKey)
+	case p.expires():
+		return errExpires
 	case strings.HasSuffix(p.key, "/"): // Consul's UI makes such keys for its folders
 		return problem("no file has a name that ends in /; --exclude '*/' leaves such keys out, and " + anyKey)
 	case strings.HasPrefix(rest, "/"):
