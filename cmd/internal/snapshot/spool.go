@@ -8,7 +8,6 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
-	"container/heap"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -151,18 +150,25 @@ func (s *spool) close() {
 
 // merge passes the records of sorted runs to visit, in order. Of equal ones, it takes the last.
 func merge(readers []io.Reader, visit func(*record) error) error {
-	var open runs
-	for i, from := range readers {
-		r := &run{in: bufio.NewReaderSize(from, bufferBytes), age: -i}
+	var open []*run // by their heads; of equal ones, the latest run comes first
+	advance := func(r *run) error {
 		if r.next() {
-			heap.Push(&open, r)
-		} else if r.err != nil {
-			return r.err
+			i, _ := slices.BinarySearchFunc(open, r, func(a, b *run) int {
+				return cmp.Or(a.head.compare(&b.head), cmp.Compare(b.index, a.index))
+			})
+			open = slices.Insert(open, i, r)
+		}
+		return r.err
+	}
+	for i, from := range readers {
+		if err := advance(&run{in: bufio.NewReaderSize(from, bufferBytes), index: i}); err != nil {
+			return err
 		}
 	}
 	var last record
 	for first := true; len(open) > 0; first = false {
 		r := open[0]
+		open = slices.Delete(open, 0, 1)
 		if first || r.head.compare(&last) != 0 {
 			last = r.head
 			last.Value = r.value()
@@ -173,43 +179,20 @@ func merge(readers []io.Reader, visit func(*record) error) error {
 				return err
 			}
 		}
-		switch {
-		case r.next():
-			heap.Fix(&open, 0)
-		case r.err != nil:
-			return r.err
-		default:
-			heap.Pop(&open)
+		if err := advance(r); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// runs is a heap. Its first run has the lowest record, and is the latest of those that have it.
-type runs []*run
-
-func (h *runs) Len() int      { return len(*h) }
-func (h *runs) Swap(i, j int) { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
-func (h *runs) Push(r any)    { *h = append(*h, r.(*run)) }
-
-func (h *runs) Less(i, j int) bool {
-	a, b := (*h)[i], (*h)[j]
-	return cmp.Or(a.head.compare(&b.head), cmp.Compare(a.age, b.age)) < 0
-}
-
-func (h *runs) Pop() any {
-	last := (*h)[len(*h)-1]
-	*h = (*h)[:len(*h)-1]
-	return last
-}
-
 // run reads the records that scratch.add has written. It reads a value only on demand, because
 // every run might begin with a long one.
 type run struct {
-	in   *bufio.Reader
-	age  int
-	err  error
-	head record // without its value
+	in    *bufio.Reader
+	index int // a later run has a higher one
+	err   error
+	head  record // without its value
 
 	hasValue    bool
 	unreadBytes int // of the value
@@ -219,7 +202,7 @@ type run struct {
 func (r *run) next() bool {
 	_, err := r.in.Discard(r.unreadBytes)
 	r.note(err)
-	if _, err := r.in.Peek(1); err == io.EOF { //nolint:errorlint // bufio returns it as it is
+	if _, err := r.in.Peek(1); err == io.EOF {
 		return false
 	}
 	h := &r.head
