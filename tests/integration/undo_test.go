@@ -71,7 +71,7 @@ func TestFlushedKeysComeBackIntoTheRunningCluster(t *testing.T) {
 		t.Errorf("database 2 has %s, want %s", reads(), want)
 	}
 	do("SELECT 0")
-	mustSay(t, 0, "brought back 1 key; 0 problems; left out 1 key", "restore", packed, "--prefix", "app/", "--addr", n.Resp)
+	mustSay(t, 1, "brought back 1 key; 0 problems; left out 1 key", "restore", packed, "--prefix", "app/", "--addr", n.Resp)
 	if got := do("MGET app/flags app/leased app/later app*"); got != "[v <nil> new <nil>]" || !strings.Contains(do("CONSUL GET app/flags"), " 7 ") {
 		t.Errorf("database 0 has %s, and %s", got, do("CONSUL GET app/flags"))
 	}
@@ -140,7 +140,7 @@ func TestRestoreWritesOnlyWhereItWasTold(t *testing.T) {
 		f.restore(2, flags)
 	}
 	f.restore(0, "--all --replace --dry-run", `would replace: database 1, list "jobs"`, `would bring back: database 2, string "k"`, "would bring back 6 keys")
-	f.restore(0, "--db 0 --db 7 --prefix a/ --prefix typo/ --dry-run", "would bring back 1 key", `no key with the prefix "typo/"`, "no such keys in database 7")
+	f.restore(1, "--db 0 --db 7 --prefix a/ --prefix typo/ --dry-run", "would bring back 1 key", `no key with the prefix "typo/"`, "no such keys in database 7")
 	f.want("[new]", "LRANGE jobs 0 -1")
 	f.want("0", "SELECT 2", "DBSIZE")
 
@@ -152,9 +152,9 @@ func TestRestoreWritesOnlyWhereItWasTold(t *testing.T) {
 	f.want("2", "SELECT 0", "GET k")
 	f.restore(0, "--db 2 --db 3 --key k", "brought back 2 keys")
 	f.want("3", "SELECT 3", "GET k")
-	f.restore(0, "--all", `left out: database 1, list "jobs"`, "brought back 3 keys; 0 problems; left out 3 keys", "name one with --db and --key")
+	f.restore(1, "--all", `left out: database 1, list "jobs"`, "brought back 5 keys, 2 of them equal already; 0 problems; left out 1 key", "name one with --db and --key")
 
-	out := harness.MustCLI(t, time.Minute, "export", "-", "--format", "map", "--prefix", "b/", "--prefix", "none/", "--prefix", "a/", "--addr", f.node.Resp)
+	out := harness.MustCLI(t, time.Minute, "export", "-", "--format", "map", "--db", "0", "--prefix", "b/", "--prefix", "none/", "--prefix", "a/", "--addr", f.node.Resp)
 	if want := "{\n\t\"a/k\": \"0\",\n\t\"b/k\": \"0\"\n}\n"; out.Stdout != want {
 		t.Errorf("the export of two prefixes is %q", out.Stdout)
 	}
@@ -171,10 +171,10 @@ func TestLostJobsJoinTheNewOnes(t *testing.T) {
 		"XADD stream 1-1 job done", "XADD stream 2-1 job taken", "XADD stream 3-1 job waiting", "XGROUP CREATE stream g 0",
 		"XREADGROUP GROUP g w COUNT 2 STREAMS stream >", "XACK stream g 1-1")
 	f.do("LPUSH jobs new", "LPUSH large new", "SADD set b c", "ZADD later 9 b", "HSET hash b new", "SET count 1", "SET other string", "XADD stream * job new")
-	f.restore(0, "--all --merge --dry-run", `would merge: database 0, list "jobs": 3 members`)
+	f.restore(1, "--all --merge --dry-run", `would merge: database 0, list "jobs": 3 members`)
 	f.want("[new]", "LRANGE jobs 0 -1")
 	for _, jobs := range []string{"3 members of the backup, besides 0", "0 members of the backup, besides 3"} { // twice does no harm
-		f.restore(0, "--all --merge", `left out: database 0, set "other": it is a string`, `merged: database 0, list "jobs": `+jobs, "and merged 6", "left out 2 keys")
+		f.restore(1, "--all --merge", `left out: database 0, set "other": it is a string`, `merged: database 0, list "jobs": `+jobs, "and merged 6", "left out 2 keys")
 		f.want("[new b b a]", "LRANGE jobs 0 -1")
 		f.want("[2999]", "LRANGE large 3000 -1")
 		f.want("3", "SCARD set")

@@ -153,6 +153,9 @@ func (j *job) run(cmd *cobra.Command) error {
 		}
 		return nil
 	case j.dest == stream:
+		if err := cli.ProtectOutput(cmd); err != nil {
+			return err
+		}
 		return j.runOnce(cmd, options, func(ctx context.Context, s *source) (result, error) { return s.archive(ctx, cmd.OutOrStdout(), j.to) })
 	case isFile:
 		return j.runOnce(cmd, options, func(ctx context.Context, s *source) (result, error) { return s.archiveInto(ctx, j.dest, j.to) })
@@ -293,7 +296,7 @@ func (j *job) runOnce(cmd *cobra.Command, options client.Options, save func(cont
 	if dest == stream {
 		stdout = stderr
 	} else if cli.ComputerOf(ctx).IsReal() && !s3.IsAddress(dest) {
-		if file := vfs.Exposed(dest, ".seg"); file != "" {
+		if file := vfs.Protect(dest, ".seg"); file != "" {
 			cli.Say(stderr, "other users of this machine can read %s: run chmod -R go= %s", file, paths.ShellWord(dest))
 		}
 	}

@@ -38,10 +38,11 @@ have backed up to a prefix, and none has claimed it, give PREFIX/CLUSTER-ID.
 
 Without DIR, the keys that --all, --db, --prefix or --key select are restored into the
 running cluster at --addr. --to-db and --to-prefix restore them under other names, and
-leave the live keys alone. By default, a key that exists in the cluster is listed and
-not changed. --merge adds the lost members to such a key, for example to a queue that
-has received new jobs, and --replace overwrites it. --dry-run shows what would happen.
-The backup is unpacked in TMPDIR meanwhile.
+leave the live keys alone. A key that the cluster has is not changed. If it differs,
+it is listed, and the exit code is 1, unless --exclude names it. --merge adds the lost
+members to such a key, for example to a queue that has received new jobs, and --replace
+overwrites it. --dry-run shows what would happen. The backup is unpacked in TMPDIR
+meanwhile.
 
 If SRC is a directory or a bucket, --until chooses the moment: a revision, which is
 included, or a time, which is not. A time may be a date, "2026-03-14 10:26", a Unix

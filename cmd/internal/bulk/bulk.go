@@ -39,8 +39,6 @@ import (
 // memory together have at most twice this size.
 const maxValueBytes = 64 << 20
 
-var errExclude = cli.Usagef("--exclude is for the keys of Redis or etcd")
-
 // options are the flags that import and verify share.
 type options struct {
 	cli.Connection
@@ -85,12 +83,6 @@ func (o *options) register(cmd *cobra.Command) {
 func (o *options) registerExclude(cmd *cobra.Command) {
 	o.exclude = new(cli.Exclusions)
 	cmd.Flags().Var(o.exclude, "exclude", "leave out the keys, files or users that match this `pattern`, such as 'cache:*'; may be repeated")
-}
-
-// withoutExclude returns the options with which a file is opened. --exclude applies afterwards.
-func (o options) withoutExclude() *options {
-	o.exclude = nil
-	return &o
 }
 
 // target is the cluster for a source that is a Redis server. only may name one node.

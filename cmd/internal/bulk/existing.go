@@ -15,6 +15,13 @@ import (
 // put writes a key with one command. Unless the job replaces keys, it returns redismove.ErrExists
 // for one that the cluster has. That may also be the work of an attempt with an unknown outcome.
 func (j *job) put(ctx context.Context, p pair, withFlags bool) error {
+	if p.expires() {
+		stored, err := j.putExpiring(ctx, p, withFlags, j.replace)
+		if err == nil && !stored {
+			return redismove.ErrExists
+		}
+		return err
+	}
 	if withFlags {
 		verb := "cas" // with index 0: only if the key does not exist
 		if j.replace {
@@ -46,22 +53,13 @@ func (j *job) checkExisting(ctx context.Context, p pair, withFlags bool) error {
 		err = j.compareFlags(ctx, p)
 	}
 	if err == nil {
-		err = j.checkLasts(ctx, p)
+		err = j.compareExpiry(ctx, p)
 	}
 	if refusal, ok := errors.AsType[*client.ServerError](err); ok && refusal.Code() == "WRONGTYPE" {
 		err = problem("it is no string")
 	}
 	if isProblem(err) {
 		return fmt.Errorf("the cluster has this key (%w); --replace overwrites it", err)
-	}
-	return err
-}
-
-// checkLasts returns a problem if a key expires in the cluster.
-func (j *job) checkLasts(ctx context.Context, p pair) error {
-	left, err := j.sdk.Do(ctx, "PTTL", p.key)
-	if err == nil && left != int64(-1) {
-		return problem("it expires here, and not in the file")
 	}
 	return err
 }

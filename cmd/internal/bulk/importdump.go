@@ -34,7 +34,7 @@ func isDump(source string) bool {
 // importDump stores what a file has: the keys of a dump or of an RDB file, or users.
 func (o *options) importDump(cmd *cobra.Command, sdk *client.Client, source string) error {
 	began := time.Now()
-	file, err := o.withoutExclude().openSource(cmd, source)
+	file, err := o.openSource(cmd, source)
 	if err != nil {
 		return fmt.Errorf("nothing is imported from %s: %w", sourceName(source), err)
 	}
@@ -245,7 +245,9 @@ func (j *job) storePair(ctx context.Context, p pair, d *checkedDump) error {
 	withFlags := d.consul && len(p.key) <= maxFlaggedKeyBytes
 	err := j.put(ctx, p, withFlags)
 	if d.inParts && redismove.MayFitAsBitmap(len(p.value), err) {
-		err = j.storeBitmap(ctx, p, withFlags)
+		if err = j.storeBitmap(ctx, p, withFlags); err == nil {
+			err = j.setExpiry(ctx, p)
+		}
 	}
 	if errors.Is(err, redismove.ErrExists) {
 		err = j.checkExisting(ctx, p, withFlags)

@@ -3,6 +3,7 @@ package bulk
 import (
 	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -33,7 +34,7 @@ func TestFilesAreReadAsTheirAuthorsMeantThem(t *testing.T) {
 		{"key,value\n# staging, old\na,1\n", "", keys{"a": "1"}, formatCSV, "# staging, old"},
 		{"key,value\n#fff,white\n\"# a\",1\n", "", keys{"#fff": "white", "# a": "1"}, formatCSV, `"#fff" is read as a key`},
 		{"value,key\n# Heading,a\n", "", keys{"a": "# Heading"}, formatCSV, ""},
-		{"name\tvalue\nother\tx\n", "", keys{"other": "x"}, formatTSV, "--format list"},
+		{"name\tvalue\nother\tx\n", "", keys{"other": "x"}, formatTSV, ""},
 		{"name\tvalue\nother\tx\n", formatList, keys{"name": "value", "other": "x"}, formatList, ""},
 		{"{}\t1\n", formatList, keys{"{}": "1"}, formatList, ""},
 		{`{"key":"a","value":"1","comment":"x"}` + "\n" + `{"key":7,"value":{"id":1,"ID":2}}`, "", keys{"a": "1", "7": `{"id":1,"ID":2}`}, formatLines, `["comment"]`},
@@ -98,5 +99,20 @@ func TestExportOntoAFileSaysSo(t *testing.T) {
 	file := filepath.Join(writeFiles(t, map[string]string{"out": ""}), "out")
 	if _, err := openTree(file, ""); err == nil || !strings.Contains(err.Error(), "out is a file") {
 		t.Error(err)
+	}
+}
+
+func TestOthersCannotReadTheKeysOfAnExportIntoAnExistingDirectory(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.Chmod(dir, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	to, err := openTree(dir, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = to.end(nil) }()
+	if info, err := os.Stat(dir); err != nil || info.Mode().Perm() != 0o700 {
+		t.Errorf("%v, %v", info, err)
 	}
 }

@@ -86,7 +86,7 @@ func (t *tree) walk(trail []string, prefix string) (foreign string) {
 	target, _ := os.Readlink(filepath.Join(dir, "..data"))
 	mounted := strings.HasPrefix(target, "..") && !strings.Contains(target, "/")
 	for _, entry := range entries {
-		if entry.Name() == valuesMark || mounted && strings.HasPrefix(entry.Name(), "..") {
+		if isClutter(entry.Name()) || mounted && strings.HasPrefix(entry.Name(), "..") {
 			continue
 		}
 		name := filepath.Join(dir, entry.Name())
@@ -97,8 +97,6 @@ func (t *tree) walk(trail []string, prefix string) (foreign string) {
 			path, kind, reason = t.target(name)
 		}
 		switch {
-		case isClutter(entry.Name()):
-			reason = "it belongs to version control or a file manager"
 		case reason != "":
 		case kind.IsRegular() && marked:
 			t.files = append(t.files, file{path: path, key: prefix + entry.Name(), exported: true})

@@ -46,7 +46,7 @@ skipped, unless --all-nodes is given.`,
 				}
 				through = func(addr string) error { return frometcd.Verify(cmd, &etcd, args[0], &o.Connection, addr, exact) }
 			} else if isDump(args[0]) { // read once, because it may be a pipe
-				file, err := o.withoutExclude().openSource(cmd, args[0])
+				file, err := o.openSource(cmd, args[0])
 				if err == nil {
 					defer file.close()
 					through, err = o.fileVerifier(cmd, args[0], file, exact)
@@ -143,7 +143,13 @@ func (o *options) verifyDump(cmd *cobra.Command, addr string, d *checkedDump, ex
 	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string { return fmt.Sprintf("%s %d of %d keys", j.sum.did, j.done.Load(), d.keys) })
 	j.sayRemarks(d.dump, "not compared")
 	err = j.eachPair(d, o.workers, func(ctx context.Context, p pair) error {
+		if p.passed(time.Now()) { // since the file was checked
+			return nil
+		}
 		err := j.compare(ctx, file{key: p.key}, p.value)
+		if err == nil {
+			err = j.compareExpiry(ctx, p)
+		}
 		if err == nil && d.consul && len(p.key) <= maxFlaggedKeyBytes {
 			err = j.compareFlags(ctx, p)
 		}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/server"
 	"github.com/raftcask/raftcask/internal/sys/flagset"
 	"github.com/raftcask/raftcask/transport"
@@ -18,10 +19,12 @@ func NewSecret() *cobra.Command {
 		Short: "Make the secret that the nodes of a cluster share",
 		Long: `Make the secret that the nodes of a cluster share.
 
-  (umask 077; raftcask secret > secret)   then start every node with --secret-file secret
+  raftcask secret > secret   then start every node with --secret-file secret
 
-"raftcask cluster rotate-secret" changes it while the cluster runs. Nodes keep the new one in their
-data directories; --data prints it, for the configuration and for new nodes.`,
+Only its owner can read that file.
+
+"raftcask cluster rotate-secret" changes the secret while the cluster runs. Nodes keep the new one
+in their data directories; --data prints it, for the configuration and for new nodes.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			text := transport.NewSecret().Text()
 			if data != "" {
@@ -29,6 +32,9 @@ data directories; --data prints it, for the configuration and for new nodes.`,
 				if text, err = server.RotatedSecret(data); err != nil {
 					return err
 				}
+			}
+			if err := cli.ProtectOutput(cmd); err != nil {
+				return err
 			}
 			_, err := fmt.Fprintln(cmd.OutOrStdout(), text)
 			return err
