@@ -3,7 +3,7 @@
 #
 # Before the first start, make two files once, and copy them to /etc/raftcask on every machine:
 #
-#   (umask 077; raftcask secret > secret; raftcask secret > password)
+#   raftcask secret > secret; raftcask secret > password
 #
 # Then run "systemctl enable --now raftcask" on every machine, and on one of them:
 #

@@ -139,11 +139,17 @@ func (o *options) verifyDump(cmd *cobra.Command, addr string, d *checkedDump, ex
 		return err
 	}
 	defer func() { _ = sdk.Close() }() // everything was answered
-	j := &job{cmd: cmd, sdk: sdk, out: o.Output, sum: summary{did: "identical through " + addr + ":", Addr: addr, format: d.format, Skipped: len(d.skipped)}, began: time.Now()}
+	j := &job{cmd: cmd, sdk: sdk, out: o.Output, excluded: o.isExcluded, sum: summary{did: "identical through " + addr + ":", Addr: addr, format: d.format}, began: time.Now()}
 	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string { return fmt.Sprintf("%s %d of %d keys", j.sum.did, j.done.Load(), d.keys) })
 	j.sayRemarks(d.dump, "not compared")
 	err = j.eachPair(d, o.workers, func(ctx context.Context, p pair) error {
+		if p.passed(time.Now()) { // since the file was checked
+			return nil
+		}
 		err := j.compare(ctx, file{key: p.key}, p.value)
+		if err == nil {
+			err = j.compareExpiry(ctx, p)
+		}
 		if err == nil && d.consul && len(p.key) <= maxFlaggedKeyBytes {
 			err = j.compareFlags(ctx, p)
 		}
@@ -230,7 +236,7 @@ func findExtra[T any](j *job, prefix string, source []T, keyOf func(T) string) e
 		if err != nil {
 			return fmt.Errorf("list the keys: %w", err)
 		}
-		if !known[key] {
+		if !known[key] && !j.excluded(key) {
 			known[key] = true // a scan may return a key twice
 			j.extra.Add(1)
 			j.report(problem("extra: " + printable(key)))
@@ -263,7 +269,7 @@ func (j *job) findExtraInOrder(prefix string, d *checkedDump) error {
 			if fileErr != nil {
 				return fileErr
 			}
-			if known != e.Key {
+			if known != e.Key && !j.excluded(e.Key) {
 				j.extra.Add(1)
 				j.report(problem("extra: " + printable(e.Key)))
 			}

@@ -46,7 +46,7 @@ func backUp(cmd *cobra.Command, src string, s *bitcask.Store, args []string) (cl
 	}
 	c := copied{verb: "backed up", Src: src, Dst: dst, BackupReport: report}
 	backup.SayDamage(func(format string, args ...any) { cli.Say(stderr, format, args...) }, dst, report)
-	if file := vfs.Exposed(dst, ".seg"); file != "" {
+	if file := vfs.Protect(dst, ".seg"); file != "" {
 		fmt.Fprintf(stderr, "warning: other users of this machine can read %s: run chmod -R go= %s\n", file, paths.ShellWord(dst))
 	}
 	node := nodeOf(src)

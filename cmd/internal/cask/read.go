@@ -127,6 +127,9 @@ values in base64. Damage is printed as a line too, and makes the exit code 1.`,
 			if err != nil {
 				return err
 			}
+			if err := cli.ProtectOutput(cmd); err != nil {
+				return err
+			}
 			out := bufio.NewWriter(cmd.OutOrStdout())
 			d := dumper{out: out, json: o.Output == cli.JSON}
 			if live {
