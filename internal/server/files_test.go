@@ -199,7 +199,7 @@ func TestLogAndDoctorNameTheSettingsThatHaveNoEffect(t *testing.T) {
 		apply()
 		time.Sleep(votesTime)
 		for _, want := range []string{
-			"file of settings has changed", "ACL SETUSER default on resetpass", "rotate-secret", "--peer-key", "--voters 1 takes no vote away", "CONFIG SET maxclients 100",
+			"file of settings has changed", "Restart one node to give default this password", "rotate-secret", "--peer-key", "--voters 1 takes no vote away", "CONFIG SET maxclients 100",
 		} {
 			if n := strings.Count(f.log.String(), want); n != 1 || !strings.Contains(findings(), want) {
 				f.t.Errorf("%q is %d times in the log, and doctor says %s", want, n, findings())

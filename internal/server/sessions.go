@@ -25,7 +25,7 @@ const (
 )
 
 // watchSessions runs until ctx ends.
-func (s *Server) watchSessions(ctx context.Context) {
+func (s *Server) watchSessions(ctx context.Context, exec consul.Runner) {
 	var watch silenceWatch
 	var seen *cluster.ClusterStatus
 	for wait.Tick(ctx, time.Second) {
@@ -38,7 +38,7 @@ func (s *Server) watchSessions(ctx context.Context) {
 		if !watch.needsSearch() {
 			continue
 		}
-		if err := s.endSessions(ctx, &watch); err != nil {
+		if err := s.endSessions(ctx, exec, &watch); err != nil {
 			s.log.Debug("the sessions of failed nodes could not be ended yet", "error", err)
 		}
 	}
@@ -54,11 +54,11 @@ func (s *Server) termWithQuorum(status *cluster.ClusterStatus) uint64 {
 }
 
 // endSessions ends the sessions of the nodes that have failed.
-func (s *Server) endSessions(ctx context.Context, watch *silenceWatch) (err error) {
+func (s *Server) endSessions(ctx context.Context, exec consul.Runner, watch *silenceWatch) (err error) {
 	node, began := s.node.Load(), watch.now
 	var sessions map[string][]string
 	if _, hasLeases := node.Group().ReadTx().Lookup(keyspace.LeaseCount); hasLeases {
-		sessions, err = consul.SessionsOf(ctx, s.backend.Exec, watch.hasFailed)
+		sessions, err = consul.SessionsOf(ctx, exec, watch.hasFailed)
 		if err != nil {
 			return err
 		}
@@ -73,7 +73,7 @@ func (s *Server) endSessions(ctx context.Context, watch *silenceWatch) (err erro
 		if !watch.hasFailed(name) {
 			continue
 		}
-		if err := consul.Destroy(ctx, s.backend.Exec, sessions[name]); err != nil {
+		if err := consul.Destroy(ctx, exec, sessions[name]); err != nil {
 			return err
 		}
 		s.log.Info("a node has failed, so its sessions without a TTL have ended", "peer", name, "sessions", len(sessions[name]))

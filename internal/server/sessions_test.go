@@ -134,7 +134,7 @@ func TestConsulSessionOfANodeThatHasJustComeBackLasts(t *testing.T) {
 		h.start(away)
 		h.awaitWhole()
 		h.lockAt(away, "k", "")
-		h.must(s.endSessions(h.ctx, &watch))
+		h.must(s.endSessions(h.ctx, s.backend.Exec, &watch))
 		h.wantLocks("held", "k")
 	})
 }

@@ -22,7 +22,7 @@ var behindTheDispatcher = map[string]string{
 	"internal/server/executor/":     "it is the executor",
 	"internal/server/admin/":        "only the dispatcher calls it, for RAFTCASK READ",
 	"internal/server/simulation.go": "only the simulation builds it, and it only reads counters",
-	"internal/server/server.go":     "it gives the executor to package accounts and to the peer port",
+	"internal/server/server.go":     "it gives the executor to package accounts, the watch of sessions and the peer port",
 }
 
 // TestFrontEndsHaveNoOtherWayIn: a port that ran a command itself would skip the ACL, and could

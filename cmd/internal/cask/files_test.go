@@ -98,11 +98,12 @@ func TestDataAndBackupsAreForTheirOwnerOnly(t *testing.T) {
 	must(t, os.Chmod(generations[0], 0o755))
 	segments, err := filepath.Glob(filepath.Join(generations[0], "*.seg"))
 	must(t, errors.Join(err, os.Chmod(segments[0], 0o644)))
-	for mode, warns := range map[fs.FileMode]bool{0o700: false, 0o755: true} {
-		must(t, os.Chmod(backup, mode))
-		if _, _, stderr := raftcask(t, "backup "+node+" "+backup); strings.Contains(stderr, "chmod -R go= "+backup) != warns {
-			t.Errorf("an older backup in a directory of mode %v: %q", mode, stderr)
-		}
+	must(t, os.Chmod(backup, 0o755))
+	_, _, stderr := raftcask(t, "backup "+node+" "+backup)
+	info, err := os.Stat(backup)
+	must(t, err)
+	if info.Mode().Perm() != 0o700 || strings.Contains(stderr, "chmod") {
+		t.Errorf("an older backup that others could read has the mode %v: %q", info.Mode(), stderr)
 	}
 }
 

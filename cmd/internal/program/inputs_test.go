@@ -153,7 +153,10 @@ func TestClusterThatStoredAMisreadPasswordStaysReachable(t *testing.T) {
 		})
 	}
 	node.stop(t)
-	startServe(t, dir, "--password-file", twoLines)
+	// The node would take the file for an edit, and give default the comment too.
+	if code, _, stderr := raftcask(t, "", serveLine(dir, "--check", "--password-file", twoLines)...); code != cli.ExitUsage || !strings.Contains(stderr, "more than one line") {
+		t.Errorf("a node with such a file: exit code %d, %s", code, stderr)
+	}
 }
 
 func TestMistakeWithTLSEndsACommandAndNamesTheFlag(t *testing.T) {

@@ -13,14 +13,14 @@ import (
 	"github.com/raftcask/raftcask/internal/web"
 )
 
-// Exec runs commands of the node itself, which need no permission.
-type Exec func(context.Context, []command.Call) []command.Reply
+// Runner runs commands of the node itself, which need no permission.
+type Runner func(context.Context, []command.Call) []command.Reply
 
 // leasesAtOnce is the most that LEASE LIST allows.
 const leasesAtOnce = 1000
 
 // SessionsOf returns the ids of the sessions that end with a node which has failed, by that node.
-func SessionsOf(ctx context.Context, exec Exec, failed func(node string) bool) (map[string][]string, error) {
+func SessionsOf(ctx context.Context, exec Runner, failed func(node string) bool) (map[string][]string, error) {
 	sessions := map[string][]string{}
 	count := strconv.Itoa(leasesAtOnce)
 	for list := leaseCall("LIST", count); ; {
@@ -43,7 +43,7 @@ func SessionsOf(ctx context.Context, exec Exec, failed func(node string) bool) (
 }
 
 // Destroy ends sessions, and releases or deletes their keys. It may be repeated.
-func Destroy(ctx context.Context, exec Exec, ids []string) error {
+func Destroy(ctx context.Context, exec Runner, ids []string) error {
 	for some := range slices.Chunk(ids, leasesAtOnce) {
 		var calls []command.Call
 		for _, id := range some {
