@@ -17,7 +17,8 @@
 // If the user has an ID, the words "&id:ID reset" stand before the rules. ACL LIST leaves them out.
 // Earlier versions, which know no IDs, take the first word for a channel, which the second word
 // removes. In the same way, "&rule:-debug" before "resetchannels" stands for a rule that they do
-// not know. Otherwise they would switch the user off.
+// not know. Otherwise they would switch the user off. "&given:HASH" may stand before "reset" too; see
+// Users.WithGiven.
 package acl
 
 import (
@@ -95,6 +96,9 @@ func Parse(text []byte) (users *Users, unknown error) {
 			id, rules = rules[0][len(idWord):], rules[1:]
 		}
 		u := newUser(fields[1], id)
+		if len(rules) > 0 && strings.HasPrefix(rules[0], givenWord) {
+			u.given, rules = rules[0][len(givenWord):], rules[1:]
+		}
 		channels := slices.Index(rules, "resetchannels") // real channels come after it
 		for i, rule := range rules {
 			if i < channels {

@@ -141,6 +141,28 @@ func (u *User) changePassword(sign byte, text string) error {
 	return nil
 }
 
+// WithGiven returns the users with a note that the nodes' settings were last changed to this
+// password. The note lets nobody log in, and outlasts the passwords of "default".
+func (u *Users) WithGiven(password string) *Users {
+	user := u.byName[Default].clone()
+	user.given = (&hashes{password: password}).with(user.salt())
+	return u.With(user)
+}
+
+// WasGiven reports whether WithGiven has last noted this password.
+func (u *Users) WasGiven(password string) bool {
+	user := u.byName[Default]
+	return user != nil && validHash(user.given) && (&hashes{password: password}).matches(user.given)
+}
+
+// StoredDefault returns the line of the user "default" in Text, or "".
+func (u *Users) StoredDefault() string {
+	if user := u.byName[Default]; user != nil {
+		return user.stored()
+	}
+	return ""
+}
+
 // Secrets returns the hashes of the user's passwords. An accepted password stays right as long as
 // the hashes do not change.
 func (u *User) Secrets() string { return strings.Join(u.accepted(), " ") }

@@ -5,6 +5,20 @@ import (
 	"testing"
 )
 
+func TestNoteOfAnEditLetsNobodyIn(t *testing.T) {
+	users, err := Parse(New("stored").WithGiven("given").Text())
+	if err != nil {
+		t.Fatal(err)
+	}
+	user := users.Find(Default)
+	if !users.WasGiven("given") || users.WasGiven("stored") || user.Accepts("given") || !user.Accepts("stored") || !user.Unlimited() {
+		t.Errorf("the users are %s", users.Text())
+	}
+	if line := user.String(); bytes.Contains([]byte(line), []byte("given")) {
+		t.Errorf("ACL LIST shows %s", line)
+	}
+}
+
 func TestTokenHidesThePasswordAndEndsWithIt(t *testing.T) {
 	const password = "correct horse\x01\x00"
 	set := func(users *Users, name string, rules ...string) *Users {

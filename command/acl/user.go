@@ -28,6 +28,7 @@ type User struct {
 	channels  []pattern
 	commands  []rule // the first one is +@all or -@all; the last one that matches a command decides
 	etcd      etcdUser
+	given     string // a hash, or ""; see Users.WithGiven
 	// guard is the user whose passwords count instead of nopass, or nil; see Users.guardDefault.
 	guard *User
 
@@ -140,7 +141,9 @@ func (u *User) apply(word string) error {
 	case "resetchannels":
 		u.channels, u.hasChannel = nil, map[string]bool{}
 	case "reset":
+		given := u.given
 		*u = *newUser(u.Name, u.ID)
+		u.given = given
 	case "sanitize-payload", "skip-sanitize-payload", "clearselectors": // payloads are always checked, and there are no selectors
 	default:
 		return u.applySigned(word[0], word[1:])
@@ -216,8 +219,9 @@ func (p pattern) String() string {
 // These begin the words that contain a user's ID, or a rule that earlier versions do not know; see
 // the package comment.
 const (
-	idWord   = "&id:"
-	ruleWord = "&rule:"
+	idWord    = "&id:"
+	givenWord = "&given:"
+	ruleWord  = "&rule:"
 )
 
 // stored returns the user's line in Users.Text.
@@ -232,11 +236,18 @@ func (u *User) stored() string {
 		})
 		line = strings.Join(u.withChannels(append(u.firstWords(), commands, "resetchannels")), " ")
 	}
-	if u.ID == "" {
+	marks := ""
+	if u.ID != "" {
+		marks += " " + idWord + u.ID
+	}
+	if u.given != "" {
+		marks += " " + givenWord + u.given
+	}
+	if marks == "" {
 		return line
 	}
 	name := len("user ") + len(u.Name)
-	return line[:name] + " " + idWord + u.ID + " reset" + line[name:]
+	return line[:name] + marks + " reset" + line[name:]
 }
 
 // String returns the user's line in ACL LIST.

@@ -48,6 +48,7 @@ type settingsWatch struct {
 	// Checking a password takes tens of milliseconds, so it is repeated only after a change.
 	checked  [2]string // the password, and the user
 	accepted bool
+	waits    bool // the file was edited, and the cluster does not know that edit
 }
 
 // flagOfParam has the settings of CONFIG SET that replace a flag.
@@ -70,7 +71,7 @@ func (w *settingsWatch) run(ctx context.Context) {
 		w.found = slices.Clone(w.cfg.Sources.Ignored)
 		w.lookAtReachability()
 		w.lookAtFiles()
-		w.lookAtPassword()
+		w.lookAtPassword(ctx)
 		w.lookAtCluster(ctx)
 		w.lookAtLimits()
 		for _, f := range w.found {
@@ -117,7 +118,7 @@ func (w *settingsWatch) lookAtFiles() {
 	}
 }
 
-func (w *settingsWatch) lookAtPassword() {
+func (w *settingsWatch) lookAtPassword(ctx context.Context) {
 	if w.cfg.Password == "" || !w.users.Known() {
 		return
 	}
@@ -125,12 +126,22 @@ func (w *settingsWatch) lookAtPassword() {
 	if w.cfg.Sources.PasswordFile != "" {
 		source, value = "--password-file", "$(cat FILE)"
 	}
-	if now := [2]string{password, w.users.Users().Find(acl.Default).String()}; now != w.checked {
-		w.checked, w.accepted = now, w.users.InEffect(password)
+	users := w.users.Users()
+	user := users.Find(acl.Default)
+	edited := password != w.cfg.Password
+	if now := [2]string{password, users.StoredDefault()}; now != w.checked {
+		w.checked, w.accepted = now, !user.NoPassword() && user.Accepts(password)
+		w.waits = edited && !users.WasGiven(password)
+	}
+	if w.waits && w.accepted {
+		noting, cancel := context.WithTimeout(ctx, settingsEvery)
+		err := w.users.NoteEdit(noting, password)
+		cancel()
+		w.waits = err != nil // the next look tries again
 	}
 	switch {
 	case w.accepted:
-	case password != w.cfg.Password:
+	case w.waits:
 		w.add("--password-file has changed since the node's start", "Restart one node to give default this password.")
 	default:
 		w.add(source+" is out of date: default does not have this password",

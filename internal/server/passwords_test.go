@@ -53,7 +53,8 @@ func withPasswords(t *testing.T, test func(r *rack, m *rackMachine)) {
 	withRack(t, 3, nil, func(r *rack) {
 		for _, m := range r.machines {
 			m.restartWith(withPassword("old"))
-			r.onlyLogin(m, "old")
+			r.awaitWhole()
+			m.dial().send("AUTH old").gets("+OK")
 		}
 		test(r, r.roles()[1])
 	})
@@ -122,14 +123,41 @@ func TestEditThatIsInEffectIsNotRepeatedAfterALaterChange(t *testing.T) {
 			}
 			return func(cfg *Config) { cfg.Password, cfg.Sources.PasswordFile = password, file }
 		}
-		one, two := r.machines[0], r.machines[1]
-		two.restartWith(edit("old"))
-		r.awaitWhole()
-		one.restartWith(edit("new"))
-		r.onlyLogin(one, "new")
+		for _, m := range r.machines {
+			m.restartWith(edit("old"))
+			r.awaitWhole()
+		}
+		m.dial("AUTH old", "ACL SETUSER default resetpass >new")
+		restart := edit("new")
+		r.onlyLogin(m, "new")
 		m.dial("AUTH new", "ACL SETUSER default resetpass >other")
-		two.restartWith(edit("new"))
-		r.onlyLogin(two, "other")
+		m.restartWith(restart)
+		r.onlyLogin(m, "other")
+	})
+}
+
+func TestNodeThatWasDownDuringAnEditBringsNoRevokedPasswordBack(t *testing.T) {
+	withPasswords(t, func(r *rack, m *rackMachine) {
+		down := r.roles()[2]
+		r.kill(down)
+		m.restartWith(withPassword("new"))
+		r.await("the password is stored", func() bool { return m.pipe("AUTH new;GET first") == "1" })
+		m.dial("AUTH new", "ACL SETUSER default reset on >other ~* &* +@all")
+		down.restartWith(withPassword("new"))
+		r.onlyLogin(down, "other")
+		down.restartWith(withPassword("old"))
+		r.onlyLogin(down, "old")
+	})
+}
+
+func TestUpgradedNodeSaysAtOnceThatItsPasswordIsOutOfDate(t *testing.T) {
+	withPasswords(t, func(r *rack, m *rackMachine) {
+		if err := m.disk.Remove(filepath.Join(rackDir, "default-user")); err != nil {
+			r.t.Fatal(err)
+		}
+		m.restartWith(withPassword("new"))
+		r.await("the node warns", func() bool { return strings.Contains(r.log.String(), "RAFTCASK_PASSWORD is out of date") })
+		r.onlyLogin(m, "old")
 	})
 }
 

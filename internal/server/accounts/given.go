@@ -4,6 +4,9 @@ package accounts
 // change wins: a node remembers the password of its last start, and stores another one when it gets
 // it. A node that remembers nothing cannot know whether its settings are newer than the cluster's
 // password, which may have replaced a leaked one. So it only sets a password where there is none.
+//
+// One edit reaches several nodes, and each meets it at its own next start. So the cluster notes the
+// last edit that is in effect, and no node repeats that one.
 
 import (
 	"bytes"
@@ -64,26 +67,25 @@ func onlyPassword(user *acl.User, password string) bool {
 // password never take one away.
 func (g *Given) Store(ctx context.Context) {
 	if g.password == "" {
-		if g.stale {
-			g.remember(g.initial)
-		}
+		g.remember()
 		return
 	}
 	for g.awaitLeadersUsers(ctx) {
 		changed, err := g.replace(ctx, g.edit)
 		if err == nil {
-			if g.stale {
-				g.remember(g.initial)
-			}
-			if changed {
-				g.log.Info("the user default has got the password from this node's settings")
-			}
-			g.storing.Store(false)
-			return
+			g.remember()
 		}
-		g.storing.Store(false) // the cluster may refuse the write for long, as on full disks
-		g.log.Debug("the password from the settings is not stored yet", "error", err)
-		wait.For(ctx, time.Second)
+		g.storing.Store(false) // also after an error, which may last, as on full disks
+		if err != nil {
+			g.log.Debug("the password from the settings is not stored yet", "error", err)
+			wait.For(ctx, time.Second)
+			continue
+		}
+		if changed {
+			g.log.Info("the user default has the password from this node's settings")
+		}
+		g.UsersKnown(ctx) // so that the node can tell of an outdated password before any client comes
+		return
 	}
 }
 
@@ -117,13 +119,16 @@ func (g *Given) edit(old stored) (stored, error) {
 		return old, nil //nolint:nilerr // load reports it, and only a reset helps
 	}
 	user := users.Find(acl.Default)
-	due := user.NoPassword() || g.edited && !onlyPassword(user, g.password)
-	if !due {
+	newEdit := g.edited && !users.WasGiven(g.password)
+	if user.NoPassword() || newEdit && !onlyPassword(user, g.password) {
+		if users, err = users.Set(acl.Default, []string{"resetpass", ">" + g.password}); err != nil {
+			return old, err
+		}
+	} else if !newEdit {
 		return old, nil
 	}
-	users, err = users.Set(acl.Default, []string{"resetpass", ">" + g.password})
-	if err != nil {
-		return old, err
+	if newEdit {
+		users = users.WithGiven(g.password)
 	}
 	return stored{text: users.Text()}, nil
 }
@@ -131,7 +136,7 @@ func (g *Given) edit(old stored) (stored, error) {
 // withInitialUser returns the users with the initial user "default". The lines of the other users
 // stay as they are, even if this version cannot read them.
 func (g *Given) withInitialUser(text []byte) stored {
-	next := stored{text: slices.Clone(g.initial.Text())}
+	next := stored{text: slices.Clone(g.initial.WithGiven(g.password).Text())}
 	if users, _ := acl.Parse(text); users == nil { // the first release let clients write this key
 		next.rescued = append([]byte{}, text...)
 		return next
@@ -144,24 +149,25 @@ func (g *Given) withInitialUser(text []byte) stored {
 	return next
 }
 
-// InEffect reports whether "default" accepts the password that the node's file has now. If an edit
-// of the file is in effect already, the next start must not repeat it, and so undo a later change.
-// InEffect takes tens of milliseconds.
-func (g *Given) InEffect(password string) bool {
-	user := g.Users().Find(acl.Default)
-	if user.NoPassword() || !user.Accepts(password) {
-		return false
-	}
-	if password != g.password && !g.reset && onlyPassword(user, password) {
-		g.remember(acl.New(password))
-	}
-	return true
+// NoteEdit tells the cluster that the node's file has been changed to a password which is in effect
+// already. Otherwise the next start would repeat that edit, and could undo a later change.
+func (g *Given) NoteEdit(ctx context.Context, password string) error {
+	_, err := g.replace(ctx, func(old stored) (stored, error) {
+		users, err := acl.Parse(old.text)
+		if err != nil || !onlyPassword(users.Find(acl.Default), password) || users.WasGiven(password) {
+			return old, err
+		}
+		return stored{text: users.WithGiven(password).Text()}, nil
+	})
+	return err
 }
 
-func (g *Given) remember(users *acl.Users) {
-	g.remembering.Lock()
-	defer g.remembering.Unlock()
-	text := users.Text()
+// remember brings givenFile up to date.
+func (g *Given) remember() {
+	if !g.stale {
+		return
+	}
+	text := g.initial.Text()
 	if g.reset {
 		text = append([]byte(resetLine), text...)
 	}

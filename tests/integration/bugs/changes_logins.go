@@ -4,7 +4,7 @@ package main
 var loginChanges = []change{
 	// A password file counts only in a cluster without users.
 	{"edited-password-is-ignored", "internal/server TestEditedPasswordTakesEffectAtTheNextStart", `the password must be "new"`, edits{
-		{"internal/server/accounts/given.go", `if !due {`, `if !due || g.edited && !user.NoPassword() {`},
+		{"internal/server/accounts/given.go", `newEdit := g.edited && !users.WasGiven(g.password)`, `newEdit := false`},
 	}},
 	// A node that has just started takes logins before it has stored its new password.
 	{"old-password-outlives-the-start", "internal/server TestEditedPasswordTakesEffectAtTheNextStart", `the password must be "new"`, edits{
@@ -14,9 +14,13 @@ var loginChanges = []change{
 	{"new-node-stores-its-old-password", "internal/server TestStartBringsNoRevokedPasswordBack", `the password must be "other"`, edits{
 		{"internal/server/accounts/given.go", `g.edited = g.remembered && !onlyPassword`, `g.edited = !g.remembered || !onlyPassword`},
 	}},
-	// The start of a second node repeats an edit, and undoes a later ACL SETUSER.
+	// A start repeats an edit that ACL SETUSER had applied already, and undoes a later ACL SETUSER.
 	{"edit-is-repeated", "internal/server TestEditThatIsInEffectIsNotRepeatedAfterALaterChange", `the password must be "other"`, edits{
-		{"internal/server/accounts/given.go", `g.remember(acl.New(password))`, ``},
+		{"internal/server/ignored.go", `if w.waits && w.accepted {`, `if false {`},
+	}},
+	// A node that was down repeats an edit, and undoes a later ACL SETUSER.
+	{"late-node-repeats-an-edit", "internal/server TestNodeThatWasDownDuringAnEditBringsNoRevokedPasswordBack", `the password must be "other"`, edits{
+		{"internal/server/accounts/given.go", `newEdit := g.edited && !users.WasGiven(g.password)`, `newEdit := g.edited`},
 	}},
 	// --reset-default-user acts at each start.
 	{"reset-is-repeated", "internal/server TestForgottenResetUndoesNoLaterChange", `the password must be "new"`, edits{
