@@ -61,9 +61,12 @@ func checkStream(stdout io.Writer) error {
 	return nil
 }
 
+// An incomplete archive has the name NAME.raftcask-NUMBER.part.
+const partInfix, partSuffix = ".raftcask-", ".part"
+
 // archiveInto writes an archive under a temporary name, and gives it its own when it is complete.
 func (s *source) archiveInto(ctx context.Context, name string, to *seal.Recipients) (result, error) {
-	file, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+"-*.part")
+	file, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+partInfix+"*"+partSuffix)
 	if err != nil {
 		return result{}, err
 	}
@@ -81,10 +84,23 @@ func (s *source) archiveInto(ctx context.Context, name string, to *seal.Recipien
 			return r, err
 		}
 	}
+	removeParts(name)
 	if err := vfs.OS().SyncDir(filepath.Dir(name)); !vfs.CannotSync(err) {
 		return r, err
 	}
 	return r, nil
+}
+
+// removeParts removes what killed runs have left beside a complete archive. That takes nothing from
+// a run that is still going on: it will be refused anyway, because the name exists.
+func removeParts(name string) {
+	dir := filepath.Dir(name)
+	entries, _ := os.ReadDir(dir) // the backup is complete, whatever stays
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), filepath.Base(name)+partInfix) && strings.HasSuffix(e.Name(), partSuffix) {
+			_ = os.Remove(filepath.Join(dir, e.Name())) // likewise
+		}
+	}
 }
 
 // archive writes the backup as one stream. With keys, that is compressed and encrypted.
