@@ -36,6 +36,12 @@ func OriginOfBackup(dir string) BackupOrigin { return OriginOfBackupOn(vfs.OS(),
 // OriginOfBackupOn is OriginOfBackup on any file system.
 func OriginOfBackupOn(fs vfs.FS, dir string) BackupOrigin { return backup.OriginIn(fs, dir) }
 
+// KeysOfBackupOn returns how many keys the generation in dir has. It reads only the manifest, and
+// returns nil if that records no number or cannot be read.
+//
+// Only for Raft and the nodes of a cluster.
+func KeysOfBackupOn(fs vfs.FS, dir string) *int { return backup.KeysIn(fs, dir) }
+
 // BackupDir is a locked backup directory. Its methods Add and Prune are the steps of
 // RemoteCheckpoint.Backup, for a caller that keeps a log between the generations.
 type BackupDir = backup.Dir
@@ -57,7 +63,7 @@ func (c *Checkpoint) Describe() ([]byte, error) {
 	if err := c.sync(); err != nil {
 		return nil, err
 	}
-	return backup.Describe(c.store.files.storeID(), c.meta)
+	return backup.Describe(c.store.files.storeID(), c.meta, c.keys)
 }
 
 // sync comes before every backup. In a store that does not sync every write, the newest writes may

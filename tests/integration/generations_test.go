@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -42,6 +44,40 @@ func TestBackupAfterAFlushDoesNotEraseTheOnlyCopy(t *testing.T) {
 	mustSay(t, 0, "holds 20 keys", "restore", dir, filepath.Join(c.Dir, "kept"), "--until", before)
 	mustSay(t, 0, "backed up", "backup", dir, "--addr", n.Resp, "--keep", "1ms")
 	mustSay(t, 1, "begins later", "restore", dir, unused, "--until", before)
+}
+
+func TestInspectShowsWhichGenerationHasTheFlushedKeys(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 1)
+	n, dir := c.Nodes[0], filepath.Join(c.Dir, "nightly")
+	c.MustWrite("k", 20, n)
+	backUp(t, dir, n.Resp)
+	harness.MustCLI(t, time.Minute, "do", "--addr", n.Resp, "--db", "2", "HSET", "h", "a", "1", "b", "2")
+	backUp(t, dir, n.Resp)
+	n.Ask("FLUSHDB")
+	backUp(t, dir, n.Resp)
+	n.Ask("FLUSHALL")
+	backUp(t, dir, n.Resp)
+
+	shown := harness.MustCLI(t, time.Minute, "inspect", dir).Stdout
+	var revisions, counts []string
+	for _, match := range regexp.MustCompile(`moment +revision (\d+) at \S+ has (\d+) key`).FindAllStringSubmatch(shown, -1) {
+		revisions, counts = append(revisions, match[1]), append(counts, match[2])
+	}
+	if !slices.Equal(counts, []string{"20", "21", "1", "0"}) || !strings.Contains(shown, "keys     0 in the last whole copy") {
+		t.Fatalf("inspect shows:\n%s", shown)
+	}
+	mustSay(t, 0, "lists the earlier generations, and --until selects one", "restore", dir, filepath.Join(c.Dir, "empty"))
+	mustSay(t, 0, "holds 21 keys", "restore", dir, filepath.Join(c.Dir, "full"), "--until", revisions[1])
+}
+
+func TestArchiveRemovesWhatAKilledRunHasLeft(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 1)
+	script := `touch a.tar.raftcask-123.part b.tar.raftcask-123.part a.tar-123.part && raftcask backup a.tar > /dev/null && echo *.part`
+	if o := bash(t, c, script); o.Code != 0 || o.Stdout != "a.tar-123.part b.tar.raftcask-123.part\n" {
+		t.Error(o)
+	}
 }
 
 func TestDirectoryTakesBackupsWithAndWithoutFollow(t *testing.T) {

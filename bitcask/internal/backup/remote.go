@@ -25,12 +25,36 @@ type Origin struct {
 	SkippedTo   uint64 `json:"skipped_to,omitempty"`
 }
 
-// originOf returns the zero value for a backup that records no origin.
-func originOf(c *disk.Checkpoint) (o Origin) {
-	if json.Unmarshal(c.Info, &o) != nil {
-		return Origin{}
+// info is the Info of a backup's checkpoint. Unlike the rest of a manifest, it may have fields that
+// a reader does not know.
+type info struct {
+	Origin
+	Keys *int `json:"keys,omitempty"` // nil if the store did not count them
+}
+
+// Info returns the value for Source.Meta.Info.
+func Info(o Origin, keys *int) []byte {
+	data, _ := json.Marshal(info{o, keys}) // these are strings and numbers
+	return data
+}
+
+// infoOf returns the zero value for a backup that records nothing.
+func infoOf(c *disk.Checkpoint) (i info) {
+	if json.Unmarshal(c.Info, &i) != nil {
+		return info{}
 	}
-	return o
+	return i
+}
+
+func originOf(c *disk.Checkpoint) Origin { return infoOf(c).Origin }
+
+// infoIn returns the zero value unless dir is one backup whose manifest can be read.
+func infoIn(fs vfs.FS, dir string) info {
+	m, err := disk.ReadManifest(fs, dir)
+	if err != nil || m == nil || backupIn(m) == nil {
+		return info{}
+	}
+	return infoOf(backupIn(m))
 }
 
 // OriginIn returns the origin of the backup in dir, or of its newest generation. It returns the zero
@@ -39,22 +63,22 @@ func OriginIn(fs vfs.FS, dir string) Origin {
 	if h, _ := ReadHistory(fs, dir); h != nil && len(h.Generations) > 0 {
 		dir = filepath.Join(dir, h.Generations[len(h.Generations)-1].Name())
 	}
-	m, err := disk.ReadManifest(fs, dir)
-	if err != nil || m == nil || backupIn(m) == nil {
-		return Origin{}
-	}
-	return originOf(backupIn(m))
+	return infoIn(fs, dir).Origin
 }
+
+// KeysIn returns the number of keys that the generation in dir records, or nil.
+func KeysIn(fs vfs.FS, dir string) *int { return infoIn(fs, dir).Keys }
 
 // description is what another process must know of a checkpoint to copy it.
 type description struct {
 	StoreID    disk.UID        `json:"store_id"`
 	Checkpoint disk.Checkpoint `json:"checkpoint"`
+	Keys       *int            `json:"keys,omitempty"`
 }
 
 // Describe returns the value for Remote.Description.
-func Describe(store disk.UID, c disk.Checkpoint) ([]byte, error) {
-	return json.Marshal(description{store, c})
+func Describe(store disk.UID, c disk.Checkpoint, keys *int) ([]byte, error) {
+	return json.Marshal(description{store, c, keys})
 }
 
 // Remote is a checkpoint that another process holds.
@@ -99,10 +123,7 @@ func (r *Remote) open() (*Source, error) {
 		return nil, fmt.Errorf("the description of the checkpoint is wrong: %w", err)
 	}
 	source := &Source{Path: r.Origin.Addr, StoreID: d.StoreID, Meta: d.Checkpoint, Progress: r.Progress}
-	var err error
-	if source.Meta.Info, err = json.Marshal(r.Origin); err != nil {
-		return nil, err
-	}
+	source.Meta.Info = Info(r.Origin, d.Keys)
 	// A failed read must fail the backup, also where the caller takes it for a damaged segment.
 	var failed error
 	source.Finish = func() error { return failed }

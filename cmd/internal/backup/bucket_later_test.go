@@ -98,3 +98,18 @@ func TestCheckOfEachMinuteDoesNotListTheOldLog(t *testing.T) {
 		}
 	})
 }
+
+func TestInspectShowsTheKeysOfEachGenerationInABucket(t *testing.T) {
+	inWorld(t, func(w *world) {
+		c, _ := originalAndRestored()
+		w.backUp(c)
+		w.backUp(c)
+		found, err := inspect(w.command(&w.said), w.origin(address), nil)
+		w.must(err)
+		var shown strings.Builder
+		w.must(found.WriteText(&shown))
+		if strings.Count(shown.String(), " has 1 key\n") != 2 {
+			w.t.Errorf("inspect shows:\n%s", &shown)
+		}
+	})
+}

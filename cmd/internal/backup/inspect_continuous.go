@@ -73,9 +73,7 @@ func (h *continuous) surveyAll(ctx context.Context) (c contents, err error) {
 	if len(h.bases) == 0 {
 		c.Damage = append(c.Damage, "its first whole copy is not complete")
 	}
-	if n := len(whole.bases); n > 0 {
-		_, err = c.countKeys(ctx, h.path(whole.bases[n-1].name()))
-	}
+	err = c.countGenerations(ctx, &whole)
 	return c, err
 }
 
@@ -145,8 +143,8 @@ func inspectCluster(ctx context.Context, r *bucket.Reader, src origin) (c conten
 		return c, err
 	}
 	c.Damage = append(c.Damage, slices.Concat(damage, r.Holes(r.Bases[0].Index))...)
-	if !sealed && len(h.bases) > 0 {
-		_, err = c.countKeys(ctx, h.path(h.bases[len(h.bases)-1].name()))
+	if !sealed {
+		err = c.countGenerations(ctx, h)
 	}
 	return c, err
 }
