@@ -128,7 +128,7 @@ func TestGenerationsShareTheActiveSegment(t *testing.T) {
 func TestBackupsAreKeptForAWeekOrAsTheDirectoryRemembers(t *testing.T) {
 	fs, _ := smallStore(t)
 	for _, c := range []struct {
-		day, keep time.Duration
+		day, keep int
 		want      int
 	}{
 		{0, 0, 1}, {1, 0, 2}, {7, 0, 3},
@@ -137,7 +137,7 @@ func TestBackupsAreKeptForAWeekOrAsTheDirectoryRemembers(t *testing.T) {
 		{50, 0, 5},
 		{400, 0, 2}, // the one before the new one stays, however old it is
 	} {
-		_, err := backUpAt(t, fs, c.day*aDay, c.keep*aDay)
+		_, err := backUpAt(t, fs, time.Duration(c.day)*aDay, time.Duration(c.keep)*aDay)
 		must(t, err)
 		if got := len(statesIn(t, fs)); got != c.want {
 			t.Fatalf("on day %d there are %d generations, want %d", c.day, got, c.want)
