@@ -99,3 +99,49 @@ func TestRestoreFailsUnlessEveryKeyIsBack(t *testing.T) {
 	f.restore(0, "--all --replace", "brought back 5 keys")
 	f.want("[old]", "LRANGE a/jobs 0 -1")
 }
+
+func TestImportFailsIfAWorkerDrainsAQueueAfterItsCopy(t *testing.T) {
+	t.Parallel()
+	to, source := startWithAPI(t, 1).Nodes[0], startSource(t)
+	mustAll(t, source.Redis, "RPUSH queue a", "RPUSH timed a", "EXPIRE timed 100000", "SET stays v")
+	ours := harness.DialRedis(t, to.Resp)
+	mustAll(t, ours, "SET other v", "CLIENT PAUSE 600000 WRITE")
+	running := harness.StartCLI(t, "import", source.url(), "--addr", to.Resp, "--timeout", "2m")
+	source.await(t, "INFO commandstats", "cmdstat_dump:calls=2")
+	mustAll(t, source.Redis, "LPOP queue", "LPOP timed")
+	mustAll(t, ours, "CLIENT UNPAUSE")
+	r, err := running.Finish(3 * time.Minute)
+	if err != nil || r.Code != 1 || !strings.Contains(r.Stderr, `"queue": somebody has deleted it`) || !strings.Contains(r.Stdout, " 2 problems") {
+		t.Fatalf("%v, %v", r, err)
+	}
+}
+
+func TestReplacedKeyLosesItsLeaseAndFlags(t *testing.T) {
+	t.Parallel()
+	f, source := flushQueues(t, "SET plain v", "SET timed v EX 100000", "CONSUL WRITE set flagged v 7 0 -"), startSource(t)
+	mustAll(t, source.Redis, "SET plain v", "SET timed v EX 100000", "SET flagged v")
+	ours := harness.DialRedis(t, f.node.Resp)
+	mustAll(t, ours, "ACL SETUSER limited on nopass ~* +@all -consul|write")
+	for _, args := range [][]string{{"restore", f.backup, "--all"}, {"import", source.url()}} {
+		lease := fmt.Sprint(ours.Do("LEASE", "GRANT", "600000"))
+		mustAll(t, ours, "CONSUL WRITE lock plain v 9 0 "+lease+" lock timed v 0 0 "+lease+" lock flagged v 7 0 "+lease, "EXPIRE timed 100000")
+		wantExit(t, f.node, 1, "--replace", args...)
+		mustSay(t, 1, "NOPERM", append(args, "--replace", "--addr", "redis://limited:any@"+f.node.Resp)...)
+		wantExit(t, f.node, 0, "3 keys", append(args, "--replace")...)
+		talk(t, ours, "LEASE REVOKE "+lease, "0")
+		wantExit(t, f.node, 0, "3 keys", args...)
+	}
+	mustAll(t, ours, "CONSUL WRITE set plain v 9 0 -")
+	wantExit(t, f.node, 1, "not verified through", "verify", source.url())
+	if r := harness.RunCLI(t, time.Minute, "export", source.url()+"/0", "--replace", "--exclude", "plain", "--addr", f.node.Resp); strings.Contains(r.Stderr, "CONSUL") {
+		t.Errorf("export warns of raftcask's own commands: %v", r)
+	}
+}
+
+func TestRestoreCountsAMergedKeyForItsDatabase(t *testing.T) {
+	t.Parallel()
+	f := flushQueues(t, "RPUSH jobs old")
+	f.do("RPUSH jobs new")
+	f.restore(0, "--all --merge", "1 key into database 0")
+	f.restore(1, "--prefix typo/", "--until selects an earlier moment")
+}

@@ -103,6 +103,9 @@ func run(cmd *cobra.Command, flags *Flags, url string, to *cli.Connection, sum S
 		return err
 	}
 	j.sum.Keys, j.sum.Seconds = j.done.Load(), time.Since(began).Seconds()
+	if sum.Addr != "" && j.sum.Problems > 0 {
+		j.sum.did = cli.NotVerified(sum.Addr)
+	}
 	if err := to.Print(cmd.OutOrStdout(), j.sum); err != nil || j.sum.Problems == 0 {
 		return err
 	}

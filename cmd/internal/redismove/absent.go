@@ -11,10 +11,12 @@ import (
 )
 
 // administration has the commands with which servers, their operators and this program talk to a
-// server. No application misses them: one that reads the times of fields also sets some.
+// server. No application misses them: one that reads the times of fields also sets some. The last
+// line has what raftcask's own subcommands and its HTTP port send, such as get, list and export.
 var administration = strings.Fields(`acl asking bgrewriteaof bgsave client|capa cluster commandlog
 	config debug failover hpexpiretime hpttl lastsave latency lolwut memory module pfdebug pfselftest psync
-	raftcask replconf replicaof restore-asking save sentinel shutdown slaveof slowlog sync`)
+	raftcask replconf replicaof restore-asking save sentinel shutdown slaveof slowlog sync
+	changes consul etcd|keys getrev range`)
 
 // calledCommands returns the names in an answer to INFO commandstats, such as "object|freq".
 func calledCommands(stats state) (names []string) {

@@ -92,7 +92,8 @@ func FromBackup(cmd *cobra.Command, from Selection, target Target) error {
 	case result.Problems+result.Kept+result.Leased > 0:
 		return cli.ErrReported
 	case len(result.Databases) == 0 && !allExpired:
-		return fmt.Errorf("the backup has no such keys in %s at that moment; \"raftcask inspect\" shows its databases", from.sources())
+		const advice = `--until selects an earlier moment, and "raftcask inspect" shows the backup's generations and databases`
+		return fmt.Errorf("the backup has no such keys in %s at that moment; %s", from.sources(), advice)
 	}
 	return nil
 }
@@ -170,7 +171,7 @@ type restorer struct {
 func (r *restorer) run(ctx context.Context, p *pair, found, matched map[string]bool) error {
 	r.pair = p
 	r.number, r.from = r.route.From, backupServer(r.Ask, r.route.From)
-	before := r.result.Keys
+	before, mergedBefore := r.result.Keys, r.result.Merged
 	// Queues come last, in a second pass. A running worker takes a job at once, and RQ and BullMQ
 	// drop a job whose hash is missing.
 	var hasKeys, hasQueues bool
@@ -186,7 +187,7 @@ func (r *restorer) run(ctx context.Context, p *pair, found, matched map[string]b
 		})
 	}
 	if hasKeys {
-		r.result.Databases = append(r.result.Databases, ReturnedDatabase{r.route.From, r.route.To, r.result.Keys - before})
+		r.result.Databases = append(r.result.Databases, ReturnedDatabase{r.route.From, r.route.To, r.result.Keys - before, r.result.Merged - mergedBefore})
 	}
 	return err
 }
@@ -272,7 +273,8 @@ func (r *restorer) bringBackBatch(ctx context.Context, keys []*key) error {
 	var plain, existing []*key
 	for i := 0; i < len(keys) && err == nil; i++ {
 		k, live := keys[i], number(exists[i].Value) > 0
-		switch a := r.attributesOf(ctx, k); {
+		a := r.attributesOf(ctx, k)
+		switch k.flags = a.flags; {
 		case a.leased:
 			r.note(k, actionLeased, "it belongs to a lease, whose holder must set it again")
 		case exists[i].Err != nil && (r.DryRun || r.Merge):
@@ -285,8 +287,6 @@ func (r *restorer) bringBackBatch(ctx context.Context, keys []*key) error {
 			r.note(k, actionReplaced, "")
 		case r.DryRun:
 			r.note(k, actionRestored, "")
-		case a.flags != "":
-			err = r.finishCopy(ctx, k, r.copyWithFlags(ctx, k, a.flags))
 		default:
 			plain = append(plain, k)
 		}
@@ -304,6 +304,9 @@ func (r *restorer) bringBackBatch(ctx context.Context, keys []*key) error {
 }
 
 func (r *restorer) copyBatch(ctx context.Context, keys []*key) error {
+	if err := r.lookBeforeReplacing(ctx, keys); err != nil {
+		return err
+	}
 	var rest []*key
 	err := repeated(ctx, func() (err error) { rest, err = r.restore(ctx, keys); return err })
 	for i := 0; i < len(keys) && err == nil; i++ {
@@ -336,9 +339,6 @@ func (r *restorer) finishCopy(ctx context.Context, k *key, err error) error {
 // backup's counts as restored, so that an interrupted restore can be repeated.
 func (r *restorer) finishExisting(ctx context.Context, keys []*key) error {
 	found, err := r.unequal(ctx, keys)
-	if err == nil {
-		err = r.compareAttributes(ctx, keys, found)
-	}
 	for i := 0; i < len(keys) && err == nil; i++ {
 		k, outcome := keys[i], found[keys[i]]
 		switch {
@@ -353,25 +353,6 @@ func (r *restorer) finishExisting(ctx context.Context, keys []*key) error {
 			outcome = fmt.Errorf("it exists in the cluster, and could not be compared: %w", outcome)
 		}
 		err = r.finish(k, outcome)
-	}
-	return err
-}
-
-// compareAttributes adds to found the keys that differ only in their flags, or that a lease holds
-// in the cluster.
-func (r *restorer) compareAttributes(ctx context.Context, keys []*key, found map[*key]error) error {
-	var equal []*key
-	var asked []command
-	for _, k := range keys {
-		if found[k] == nil && r.route.To == 0 {
-			equal, asked = append(equal, k), append(asked, attributesCommand(k.stored))
-		}
-	}
-	answers, err := r.to(ctx, asked...)
-	for i, answer := range answers {
-		if k := equal[i]; attributesIn(answer.Value) != r.attributesOf(ctx, k) {
-			found[k] = cmp.Or(answer.Err, error(mismatch{"different: the flags or the lease"}))
-		}
 	}
 	return err
 }
@@ -391,39 +372,6 @@ func (r *restorer) attributesOf(ctx context.Context, k *key) attributes {
 	}
 	answer, _ := r.from.one(ctx, attributesCommand(k.name)...) // a backup from before feature level 1 refuses
 	return attributesIn(answer)
-}
-
-// copyWithFlags writes a value, its flags and its expiry in one step, because the next restore
-// leaves a key that exists as it is.
-func (p *pair) copyWithFlags(ctx context.Context, k *key, flags string) error {
-	value, err := p.readString(ctx, k)
-	switch {
-	case err != nil:
-		return err
-	case k.expires.IsZero():
-		verb := "set"
-		if p.target.Keep {
-			verb = "cas" // with index 0: only if the key does not exist
-		}
-		answer, err := p.to.one(ctx, "CONSUL", "WRITE", verb, k.stored, value, flags, 0, "")
-		if err == nil && len(list(at(answer, 1))) > 0 {
-			return ErrExists
-		}
-		return err
-	}
-	_, err = p.sdk.Transact(ctx, func(s *client.Snapshot, batch *client.Batch) error {
-		if p.target.Keep {
-			if _, err := s.Get(k.stored); err == nil || refusedWith(err, "WRONGTYPE") {
-				return ErrExists
-			} else if !errors.Is(err, client.ErrNotFound) {
-				return err
-			}
-		}
-		batch.Do("CONSUL", "WRITE", "set", k.stored, value, flags, 0, "")
-		batch.Do(k.expireCommand(k.stored)...)
-		return nil
-	})
-	return err
 }
 
 // removeDrafts deletes the temporary keys that interrupted restores have left of a key. Their names

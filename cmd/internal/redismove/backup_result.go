@@ -25,11 +25,12 @@ type Returned struct {
 	Databases []ReturnedDatabase `json:"databases"` // those in which keys were selected
 }
 
-// ReturnedDatabase counts the keys of one database that were brought back whole.
+// ReturnedDatabase counts the keys of one database as Returned does.
 type ReturnedDatabase struct {
-	From int   `json:"from"`
-	To   int   `json:"to"`
-	Keys int64 `json:"keys"`
+	From   int   `json:"from"`
+	To     int   `json:"to"`
+	Keys   int64 `json:"keys"`
+	Merged int64 `json:"merged"`
 }
 
 // ReturnedKey is what became of one key.
@@ -148,7 +149,7 @@ func (l *listing) end(result *Returned) error {
 func (r *Returned) WriteText(w io.Writer) error {
 	out := bufio.NewWriter(w) // it keeps an error for its Flush
 	for _, db := range r.Databases {
-		fmt.Fprintf(out, "database %d of the backup: %s into database %d\n", db.From, cli.Counted(db.Keys, "key"), db.To)
+		fmt.Fprintf(out, "database %d of the backup: %s into database %d\n", db.From, cli.Counted(db.Keys+db.Merged, "key"), db.To)
 	}
 	fmt.Fprint(out, wordsFor(actionRestored, r.DryRun), " ", cli.Counted(r.Keys, "key"))
 	if r.Equal > 0 {

@@ -76,3 +76,13 @@ func TestImportKeepsALiveKeyEvenIfItAppearsLate(t *testing.T) {
 		}
 	}
 }
+
+func TestExportDoesNotWarnOfWhatRaftcaskItselfHasSent(t *testing.T) {
+	stats := state{}
+	for _, name := range []string{"consul|get", "consul|write", "getrev", "range", "lease|grant"} {
+		stats["cmdstat_"+name] = "calls=1"
+	}
+	if got := calledCommands(stats); !slices.Equal(got, []string{"lease|grant"}) {
+		t.Errorf("it would warn of %q", got)
+	}
+}

@@ -41,11 +41,25 @@ func Import(cmd *cobra.Command, from Source, target Target, replace bool) error 
 			return j.importLibrary(ctx, to, name, code, replace)
 		})
 	}
+	var copied copiedKeys
+	defer copied.close()
 	if err == nil {
-		err = j.reader.eachBatch(importBatch)
+		err = j.reader.eachBatch(func(ctx context.Context, p *pair, keys []*key) error {
+			err := p.lookBeforeReplacing(ctx, keys)
+			if err == nil && j.source != nil {
+				err = copied.add(p.number, keys)
+			}
+			if err != nil {
+				return err
+			}
+			return importBatch(ctx, p, keys)
+		})
 	}
 	if err == nil && j.source != nil {
 		err = j.checkCopy()
+	}
+	if err == nil && j.source != nil {
+		err = j.checkDeleted(cmd.Context(), &copied)
 	}
 	return j.end(err, func() cli.Result { return j.sum })
 }
@@ -78,7 +92,7 @@ func (p *pair) restore(ctx context.Context, keys []*key) (rest []*key, err error
 	var reads, writes []command
 	for _, k := range keys {
 		switch {
-		case k.bytes > maxDumpBytes:
+		case k.bytes > maxDumpBytes || k.involvesAttributes():
 			rest = append(rest, k)
 		case k.kind == "string":
 			small, reads = append(small, k), append(reads, command{"GET", k.name})
@@ -208,6 +222,9 @@ func (p *pair) readString(ctx context.Context, k *key) (string, error) {
 }
 
 func (p *pair) copyString(ctx context.Context, k *key) error {
+	if k.involvesAttributes() {
+		return p.copyWithAttributes(ctx, k)
+	}
 	value, err := p.readString(ctx, k)
 	if err != nil {
 		return err

@@ -80,6 +80,12 @@ func (p *pair) patchExpiry(ctx context.Context, k *key) error {
 }
 
 func (p *pair) patchString(ctx context.Context, k *key) error {
+	if err := p.lookBeforeReplacing(ctx, []*key{k}); err != nil {
+		return err
+	}
+	if k.involvesAttributes() {
+		return p.copyWithAttributes(ctx, k)
+	}
 	theirs, err := p.from.one(ctx, "GET", k.name)
 	if err != nil {
 		return err

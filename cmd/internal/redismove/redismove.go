@@ -13,7 +13,7 @@
 // if one side refuses DUMP or RESTORE, as some hosted services do, or if a later Redis has a new
 // form of payload. Either way a key appears in one step, so an import can be repeated. Unless the
 // user asks to replace keys, one that the cluster has is only compared. The import of a server ends
-// with a comparison of all keys (existing.go).
+// with a comparison of all keys (existing.go), and a search for deleted ones (copied.go).
 //
 // Neither reports a success on doubt. They refuse a server that says that its data may be old or
 // incomplete, and look again at the end (state.go). What a server does not tell counts as a
@@ -219,6 +219,9 @@ func (j *job) end(err error, result func() cli.Result) error {
 	j.shown.Stop()
 	j.sum.Keys, j.sum.Problems, j.sum.Gone = j.done.Load(), j.problems.Load(), j.gone.Load()
 	j.sum.Seconds, j.sum.Complete = time.Since(j.began).Seconds(), err == nil && !j.inDoubt
+	if j.sum.Addr != "" && (err != nil || j.sum.Problems > 0) {
+		j.sum.did = cli.NotVerified(j.sum.Addr)
+	}
 	if printErr := j.target.Print(j.cmd.OutOrStdout(), result()); printErr != nil {
 		return printErr
 	}
@@ -339,6 +342,10 @@ type key struct {
 	form    string        // the first byte of its payload of DUMP, if that was read
 
 	expireAt int64 // expires as a Unix time in milliseconds, if it is distant or from a file
+
+	flags   string     // as in attributes; only a backup has any
+	live    attributes // of the string that the cluster has under the name, if they were read
+	liveErr error      // the problem that has prevented that
 }
 
 // describe returns the keys that exist, have one of our types, and can be copied whole.

@@ -157,7 +157,9 @@ func (s *session) updateSmall(ctx context.Context, p *pair, what task, keys []*k
 				s.undone.add(k.name)
 			}
 		}
-		keys = differing
+		if keys = differing; err == nil {
+			err = p.lookBeforeReplacing(ctx, keys)
+		}
 	}
 	if err == nil {
 		err = importBatch(ctx, p, keys)

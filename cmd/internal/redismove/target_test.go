@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/cmd/internal/cli"
 	redis "github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
 	"github.com/raftcask/raftcask/command/describe"
@@ -68,7 +69,7 @@ func TestImportGoesOnWhenABusyLeaderRefusesSomeWrites(t *testing.T) {
 		k.stored, keys = k.name, append(keys, k)
 		from.do("SET", k.name, name)
 	}
-	p := &pair{job: &job{}, from: from.serve, to: clusterServer(sdk), sdk: sdk}
+	p := &pair{job: &job{target: Target{Connection: new(cli.Connection)}}, from: from.serve, to: clusterServer(sdk), sdk: sdk}
 	if err := importBatch(t.Context(), p, keys); err != nil || leader.data.do("DBSIZE").Value != int64(len(keys)) {
 		t.Fatalf("%v; the cluster has %v keys", err, leader.data.do("DBSIZE").Value)
 	}

@@ -95,6 +95,9 @@ func (v *verifier) conclude(ctx context.Context, p *pair, k *key, found error) e
 // compareBatch compares keys in rounds. Each round takes one pipeline on each side.
 func (v *verifier) compareBatch(ctx context.Context, p *pair, keys []*key) error {
 	open, err := v.compareHeads(ctx, p, keys)
+	if err == nil && p.targetHasAttributes() {
+		open, err = v.compareAttributes(ctx, p, open)
+	}
 	for len(open) > 0 && err == nil {
 		open, err = v.comparePages(ctx, p, open)
 	}
