@@ -140,6 +140,8 @@ type job struct {
 	shown   *cli.Progress
 	inDoubt bool // the source may lack keys
 	replace bool // import overwrites the keys that the cluster has
+	// database is that of the keys. Only those of database 0 have flags and leases.
+	database int
 	// excluded reports whether --exclude leaves a key out.
 	excluded func(key string) bool
 
@@ -154,7 +156,7 @@ func (o *options) begin(cmd *cobra.Command, sdk *client.Client, dir string, sum 
 	if err != nil {
 		return nil, err
 	}
-	j := &job{cmd: cmd, sdk: sdk, out: o.Output, workers: o.workers, replace: o.replace, sum: sum, began: time.Now()}
+	j := &job{cmd: cmd, sdk: sdk, out: o.Output, workers: o.workers, replace: o.replace, database: o.Database, sum: sum, began: time.Now()}
 	j.excluded = func(key string) bool {
 		return o.isExcludedPath(t.root, filepath.Join(t.root, strings.TrimPrefix(key, o.prefix)))
 	}
@@ -221,6 +223,9 @@ func (j *job) end(err error, result func() cli.Result) error {
 	j.shown.Stop()
 	j.sum.Files, j.sum.Bytes, j.sum.Problems = j.done.Load(), j.bytes.Load(), j.problems.Load()
 	j.sum.Seconds, j.sum.Retries, j.sum.Complete = max(time.Since(j.began).Seconds(), 0.001), j.sdk.Stats().Retries+uint64(j.unknown.Load()), err == nil && !j.inDoubt
+	if j.sum.Addr != "" && (err != nil || j.sum.Problems > 0) {
+		j.sum.did = cli.NotVerified(j.sum.Addr)
+	}
 	if printErr := j.out.Print(j.cmd.OutOrStdout(), result()); printErr != nil {
 		return printErr
 	}

@@ -64,7 +64,6 @@ type pair struct {
 // dump is a file, or a part of one, of which every key can be stored.
 type dump struct {
 	format  string // in which it was read
-	consul  bool   // the file has flags
 	pairs   []pair
 	expired int      // keys that are left out, because their expiry time has passed
 	skipped []string // a key and the reason

@@ -28,7 +28,7 @@ func inUTF16(text string, order binary.AppendByteOrder) (data []byte) {
 
 func TestDumpsAreReadHoweverTheyWereSaved(t *testing.T) {
 	for text, want := range map[string]dump{
-		consulDump: {format: formatConsul, consul: true, pairs: []pair{{"p/app/größe", []byte("\x00\xff\n"), 1<<64 - 1, expiry{}}, {"p/app/", []byte{}, 0, expiry{}}}},
+		consulDump: {format: formatConsul, pairs: []pair{{"p/app/größe", []byte("\x00\xff\n"), 1<<64 - 1, expiry{}}, {"p/app/", []byte{}, 0, expiry{}}}},
 		etcdDump: {
 			format:  formatEtcd,
 			pairs:   []pair{{"p//a\n\xff", []byte("v"), 0, expiry{}}, {"p/empty", []byte{}, 0, expiry{}}},

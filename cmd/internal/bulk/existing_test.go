@@ -2,11 +2,13 @@ package bulk
 
 import (
 	"bytes"
+	"fmt"
 	"maps"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/acl"
@@ -117,4 +119,47 @@ func TestUserIsEqualOnlyWithTheSameRulesAndPasswords(t *testing.T) {
 			t.Errorf("%s: want equal: %v", other, want)
 		}
 	}
+}
+
+func TestKeyWithALeaseFlagsOrAShorterLifeIsNotEqual(t *testing.T) {
+	dir := writeFiles(t, map[string]string{
+		"tree/k": "v",
+		"jsonl":  `{"key":"k","type":"string","value":"v"}`,
+		"csv":    "key,value,flags\nk,v,0\n",
+		"ttl":    "key,value,raftcask_ttl\nk,v,86400\n",
+	})
+	for _, name := range []string{"tree", "jsonl", "csv", "ttl"} {
+		for _, change := range []string{"EXPIRE k 300", "CONSUL WRITE set k v 9 0 -", "SET k v KEEPTTL LEASE "} {
+			c, source := clusterAfter(t), filepath.Join(dir, name)
+			run := func(want int, args ...string) {
+				t.Helper()
+				if code, _, stderr := c.run(t.Context(), t, append(args, source)...); code != want {
+					t.Errorf("%s of %s, %s: exit code %d, want %d; %s", args, name, change, code, want, stderr)
+				}
+			}
+			run(cli.ExitDone, "import")
+			if strings.HasSuffix(change, "LEASE ") {
+				lease, err := c.dial(t).Do(t.Context(), "LEASE", "GRANT", 600000)
+				if err != nil {
+					t.Fatal(err)
+				}
+				change += fmt.Sprint(lease)
+			}
+			c.answer(t, change)
+			run(cli.ExitFailed, "verify")
+			run(cli.ExitFailed, "import")
+			run(cli.ExitDone, "import", "--replace")
+			run(cli.ExitDone, "import")
+			run(cli.ExitDone, "verify")
+		}
+	}
+}
+
+func (c *cluster) dial(t *testing.T) *client.Client {
+	sdk, err := client.New(client.Options{Addrs: []string{c.addr}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = sdk.Close() })
+	return sdk
 }

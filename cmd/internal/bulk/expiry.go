@@ -18,6 +18,7 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/cmd/internal/redismove"
 	"github.com/raftcask/raftcask/cmd/internal/snapshot"
 )
 
@@ -125,9 +126,9 @@ func (e expiry) arguments() (option, command string, millis int64) {
 
 // putExpiring writes a key and its expiry time in one step, so that no failure leaves the key for
 // ever. Unless replace is set, it stores nothing if the key exists.
-func (j *job) putExpiring(ctx context.Context, p pair, withFlags, replace bool) (stored bool, _ error) {
+func (j *job) putExpiring(ctx context.Context, p pair, withFlags, leased, replace bool) (stored bool, _ error) {
 	option, command, millis := p.arguments()
-	if !withFlags || p.flags == 0 && !replace { // SET would keep the flags of a key that it replaces
+	if !withFlags {
 		args := []any{"SET", p.key, p.value, option, millis}
 		if !replace {
 			args = append(args, "NX")
@@ -145,7 +146,7 @@ func (j *job) putExpiring(ctx context.Context, p pair, withFlags, replace bool) 
 				return err
 			}
 		}
-		b.Do("CONSUL", "WRITE", "set", p.key, p.value, p.flags, 0, "")
+		b.Do(redismove.WriteWithFlags("set", p.key, p.value, p.flags, leased)...)
 		b.Do(command, p.key, millis)
 		return nil
 	})
@@ -164,6 +165,10 @@ func (j *job) setExpiry(ctx context.Context, p pair) error {
 	return nil
 }
 
+// leastLife is how much of its ttl a key must have left to be equal. The rest is the time for
+// verify, or for an import that is repeated.
+func (e expiry) leastLife() time.Duration { return e.ttl - max(e.ttl/10, 10*time.Second) }
+
 // compareExpiry returns a problem unless a key expires in the cluster as the file says.
 func (j *job) compareExpiry(ctx context.Context, p pair) error {
 	const toleranceMillis = 2000 // the cluster corrects its clock now and then
@@ -177,9 +182,11 @@ func (j *job) compareExpiry(ctx context.Context, p pair) error {
 	}
 	var difference string
 	switch found, _ := answer.(int64); {
-	case found == -2 && p.expires(): // it has just expired
 	case found == -1 && p.expires():
 		difference = "it expires in the file, and not here"
+	case p.ttl != 0 && max(found, 0) < p.leastLife().Milliseconds():
+		difference = fmt.Sprintf("it has %d of its %d seconds left here", max(found, 0)/1000, p.ttl/time.Second)
+	case found == -2 && p.expires(): // it has just expired
 	case found != -1 && !p.expires():
 		difference = "it expires here, and not in the file"
 	case p.ttl != 0 && found > p.ttl.Milliseconds()+toleranceMillis:

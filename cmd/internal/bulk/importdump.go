@@ -52,10 +52,10 @@ func (o *options) importDump(cmd *cobra.Command, sdk *client.Client, source stri
 	if err != nil {
 		return fmt.Errorf("nothing is imported from %s: %w", sourceName(source), err)
 	}
-	j := &job{cmd: cmd, sdk: sdk, out: o.Output, replace: o.replace, excluded: o.isExcluded, sum: summary{did: "imported", format: d.format}, began: began}
+	j := &job{cmd: cmd, sdk: sdk, out: o.Output, replace: o.replace, database: o.Database, excluded: o.isExcluded, sum: summary{did: "imported", format: d.format}, began: began}
 	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string { return fmt.Sprintf("imported %d of %d keys", j.done.Load(), d.keys) })
 	j.sayRemarks(d.dump, "not imported")
-	store := func(ctx context.Context, p pair) error { return j.storePair(ctx, p, d) }
+	store := func(ctx context.Context, p pair) error { return j.storePair(ctx, p, d.inParts) }
 	if d.valueless {
 		store = j.storeEmpty
 	}
@@ -131,7 +131,6 @@ type checkedDump struct {
 func (c *checkedDump) note(part dump) {
 	c.keys += len(part.pairs)
 	c.longestBytes = max(c.longestBytes, part.longestValue())
-	c.consul = c.consul || part.consul
 	if i := slices.IndexFunc(part.pairs, func(p pair) bool { return p.flags != 0 }); i >= 0 {
 		c.flagged = cmp.Or(c.flagged, part.pairs[i].key)
 	}
@@ -150,11 +149,8 @@ func (o *options) loadDump(cmd *cobra.Command, source string, file *sourceFile, 
 		return nil, err
 	}
 	cli.Say(cmd.ErrOrStderr(), "%s is read as %s (--format %s)", sourceName(source), formatNames[d.format], d.format)
-	if o.Database != 0 {
-		if d.flagged != "" {
-			return nil, fmt.Errorf("the key %.100q has flags, which exist only in database 0", d.flagged)
-		}
-		d.consul = false
+	if o.Database != 0 && d.flagged != "" {
+		return nil, fmt.Errorf("the key %.100q has flags, which exist only in database 0", d.flagged)
 	}
 	limit, err := longest()
 	asBitmaps := d.inParts && limit >= redismove.LeastBitmapBytes
@@ -240,46 +236,35 @@ func valueLimit(ctx context.Context, sdk *client.Client) (int, error) {
 	return maxValueBytes, nil
 }
 
-// storePair writes a key, with its flags if the dump has flags.
-func (j *job) storePair(ctx context.Context, p pair, d *checkedDump) error {
-	withFlags := d.consul && len(p.key) <= maxFlaggedKeyBytes
-	err := j.put(ctx, p, withFlags)
-	if d.inParts && redismove.MayFitAsBitmap(len(p.value), err) {
-		if err = j.storeBitmap(ctx, p, withFlags); err == nil {
-			err = j.setExpiry(ctx, p)
-		}
-	}
-	if errors.Is(err, redismove.ErrExists) {
-		err = j.checkExisting(ctx, p, withFlags)
-	}
-	return j.count(err, "not imported", p.key, len(p.value))
+func (j *job) storePair(ctx context.Context, p pair, asBitmap bool) error {
+	return j.count(j.storeKey(ctx, p, asBitmap), "not imported", p.key, len(p.value))
 }
 
 // storeBitmap writes an exported value that is too long for one command.
-func (j *job) storeBitmap(ctx context.Context, p pair, withFlags bool) error {
+func (j *job) storeBitmap(ctx context.Context, p pair, live attributes, replace bool) error {
 	// The atomic step comes first, so that a refusal leaves the old value.
-	if err := redismove.SetBitmap(ctx, j.sdk, p.key, string(p.value), j.replace); err != nil || !withFlags {
+	if err := redismove.SetBitmap(ctx, j.sdk, p.key, string(p.value), replace); err != nil {
 		return err
 	}
-	found, err := j.readWithFlags(ctx, []client.Entry{{Key: p.key}})
-	if err != nil && !isProblem(err) {
-		return err
+	if live != (attributes{flags: p.flags}) { // they change only together with a whole value
+		if _, err := j.write(ctx, redismove.WriteWithFlags("set", p.key, "", p.flags, live.leased)...); err != nil {
+			return fmt.Errorf("the value was replaced, but setting its flags failed: %w", err)
+		}
+		if err := redismove.FillBitmap(ctx, j.sdk, p.key, string(p.value)); err != nil {
+			return err
+		}
 	}
-	if err == nil && found[0].flags == p.flags { // flags that the user may not read may differ
-		return nil
-	}
-	// Flags change only together with a whole value.
-	if _, err := j.write(ctx, "CONSUL", "WRITE", "set", p.key, "", p.flags, 0, ""); err != nil {
-		return fmt.Errorf("the value was replaced, but setting its flags failed: %w", err)
-	}
-	return redismove.FillBitmap(ctx, j.sdk, p.key, string(p.value))
+	return j.setExpiry(ctx, p)
 }
 
 // storeEmpty creates a key with the empty value. The file may only lack the value, so a key that has
 // one keeps it, even with --replace.
 func (j *job) storeEmpty(ctx context.Context, p pair) error {
 	old, err := j.write(ctx, "SET", p.key, "", "NX", "GET")
-	if err == nil && old != nil && old != "" {
+	if err == nil && old == "" { // it may still differ in its expiry time, its flags or a lease
+		return j.storePair(ctx, p, false)
+	}
+	if err == nil && old != nil {
 		err = problem("it has a value here, and the file has none: delete the key first if it is to be empty")
 	}
 	return j.count(err, "not imported", p.key, 0)

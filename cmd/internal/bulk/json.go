@@ -255,7 +255,7 @@ func (p *dumpParser) row(element []byte, listed bool) error {
 	if r.Flags != nil {
 		flags = *r.Flags
 	}
-	switch p.consul = p.consul || consul; {
+	switch {
 	case err != nil:
 		return err
 	case r.Kind != "":
@@ -265,7 +265,6 @@ func (p *dumpParser) row(element []byte, listed bool) error {
 	case value == nil:
 		return fmt.Errorf("the key %.100q has no value", key)
 	}
-	p.consul = p.consul || r.Flags != nil
 	if !consul && r.Revision == nil && r.Type == "" && r.ValueBase64 == nil {
 		p.encoded.notePlain(value)
 	}

@@ -123,7 +123,6 @@ func (p *dumpParser) table(h header) error {
 	default:
 		p.format = formatTSV
 	}
-	p.consul = h.has("flags")
 	for i, name := range h.cells {
 		if mayMeanExpiry(name) {
 			h.likeExpiry = append(h.likeExpiry, i)

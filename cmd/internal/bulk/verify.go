@@ -126,7 +126,10 @@ func verifyThrough(cmd *cobra.Command, addr, dir string, o options, exact bool) 
 	if err != nil {
 		return err
 	}
-	if err = j.each(j.compare); err == nil && exact {
+	err = j.each(func(ctx context.Context, f file, data []byte) error {
+		return j.compare(ctx, pair{key: f.key, value: data})
+	})
+	if err == nil && exact {
 		err = findExtra(j, o.prefix, j.files, func(f file) string { return f.key })
 	}
 	return j.end(err, func() cli.Result { return j.verified() })
@@ -139,20 +142,14 @@ func (o *options) verifyDump(cmd *cobra.Command, addr string, d *checkedDump, ex
 		return err
 	}
 	defer func() { _ = sdk.Close() }() // everything was answered
-	j := &job{cmd: cmd, sdk: sdk, out: o.Output, excluded: o.isExcluded, sum: summary{did: "identical through " + addr + ":", Addr: addr, format: d.format}, began: time.Now()}
+	j := &job{cmd: cmd, sdk: sdk, out: o.Output, database: o.Database, excluded: o.isExcluded, sum: summary{did: "identical through " + addr + ":", Addr: addr, format: d.format}, began: time.Now()}
 	j.shown = cli.ShowProgress(cmd.ErrOrStderr(), func() string { return fmt.Sprintf("%s %d of %d keys", j.sum.did, j.done.Load(), d.keys) })
 	j.sayRemarks(d.dump, "not compared")
 	err = j.eachPair(d, o.workers, func(ctx context.Context, p pair) error {
 		if p.passed(time.Now()) { // since the file was checked
 			return nil
 		}
-		err := j.compare(ctx, file{key: p.key}, p.value)
-		if err == nil {
-			err = j.compareExpiry(ctx, p)
-		}
-		if err == nil && d.consul && len(p.key) <= maxFlaggedKeyBytes {
-			err = j.compareFlags(ctx, p)
-		}
+		err := j.compare(ctx, p)
 		if isProblem(err) {
 			j.report(err)
 			return nil
@@ -167,16 +164,33 @@ func (o *options) verifyDump(cmd *cobra.Command, addr string, d *checkedDump, ex
 	return j.end(err, func() cli.Result { return verifiedKeys{j.verified(), j.sum.Files, d.format} })
 }
 
-func (j *job) compareFlags(ctx context.Context, want pair) error {
-	found, err := j.readWithFlags(ctx, []client.Entry{{Key: want.key}})
-	if err != nil {
-		return fmt.Errorf("not compared: the flags of %s: %w", printable(want.key), err)
+// compare returns a problem unless the cluster has a key as the file has it. A file without flags
+// or expiry times says that its keys have none.
+func (j *job) compare(ctx context.Context, p pair) error {
+	err := j.compareValue(ctx, p.key, p.value)
+	if err == nil {
+		err = j.compareAttributes(ctx, p)
 	}
-	if found[0].flags != want.flags {
-		j.different.Add(1)
-		return problem(fmt.Sprintf("different: %s: the flags are %d, and %d in the file", printable(want.key), found[0].flags, want.flags))
+	if err == nil {
+		err = j.compareExpiry(ctx, p)
 	}
-	return nil
+	return err
+}
+
+func (j *job) compareAttributes(ctx context.Context, want pair) error {
+	var difference string
+	switch found, err := j.attributesOf(ctx, want.key); {
+	case err != nil:
+		return fmt.Errorf("not compared: %s: %w", printable(want.key), err)
+	case found.leased:
+		difference = "it has a lease here"
+	case found.flags != want.flags:
+		difference = fmt.Sprintf("the flags are %d, and %d in the file", found.flags, want.flags)
+	default:
+		return nil
+	}
+	j.different.Add(1)
+	return problem(fmt.Sprintf("different: %s: %s", printable(want.key), difference))
 }
 
 func (j *job) verified() verified {
@@ -204,14 +218,14 @@ type verified struct {
 	Extra     int64 `json:"extra"`  // counted only with --exact
 }
 
-func (j *job) compare(ctx context.Context, f file, want []byte) error {
-	value, err := j.sdk.Get(ctx, f.key)
+func (j *job) compareValue(ctx context.Context, key string, want []byte) error {
+	value, err := j.sdk.Get(ctx, key)
 	switch {
 	case errors.Is(err, client.ErrNotFound):
 		j.missing.Add(1)
-		return problem("missing: " + printable(f.key))
+		return problem("missing: " + printable(key))
 	case err != nil:
-		return fmt.Errorf("not compared: %s: %w", printable(f.key), err)
+		return fmt.Errorf("not compared: %s: %w", printable(key), err)
 	case bytes.Equal(value, want):
 		return nil
 	}
@@ -220,7 +234,7 @@ func (j *job) compare(ctx context.Context, f file, want []byte) error {
 	for same < min(len(value), len(want)) && value[same] == want[same] {
 		same++
 	}
-	return problem(fmt.Sprintf("different: %s: from byte %d on (file %d bytes, value %d bytes)", printable(f.key), same, len(want), len(value)))
+	return problem(fmt.Sprintf("different: %s: from byte %d on (file %d bytes, value %d bytes)", printable(key), same, len(want), len(value)))
 }
 
 // literal makes a pattern of SCAN that matches only the text itself.
