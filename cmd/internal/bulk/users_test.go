@@ -32,7 +32,7 @@ func TestUsersAreReadAsRedisReadsTheirKindOfFile(t *testing.T) {
 		{"-", "port 1\naclfile \"\"\nuser a sanitize-payload on >pw", "a: reset|sanitize-payload|on|>pw;"},
 		{"-", "port 1\nuser a nocommands on >pw", "a: reset|nocommands|on|>pw;"},
 		{"-", "user a on +@all -flushal", `"-flushal" denies nothing`},
-		{"-", "user a on +@all -@dangerus", `"-@dangerus" denies nothing`},
+		{"-", "user a on +@all -@dangerou", `"-@dangerou" denies nothing`},
 		{"-", "user a on +@all -config|sett", `"-config|sett" denies nothing`},
 		{"-", "user a on +@all -config.set", `"-config.set" denies nothing`},
 		{"-", "user a on +@all -json.set,-flushall", "Unknown command"},
