@@ -84,7 +84,7 @@ func TestListAndExportShowARenamedKeyOnce(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer func() { _ = db.Close() }()
+		t.Cleanup(func() { _ = db.Close() })
 		stop := keepWriting(t, 1, func(ctx context.Context, i int) {
 			from, to := fmt.Sprintf("%c/job%d", "az"[i%2], i), fmt.Sprintf("%c/job%d", "za"[i%2], i+1)
 			if _, err := db.Do(ctx, "RENAME", from, to); err != nil {
@@ -117,10 +117,11 @@ func TestBusyKeysKeepTheirFlagsAndLeasesInAListing(t *testing.T) {
 	}
 	lease := fmt.Sprint(n.Ask("LEASE", "GRANT", "3600000"))
 	mustAll(t, harness.DialRedis(t, n.Resp), strings.Join(mset, " "), "CONSUL WRITE set counter 0 7 0 - lock a0 v 0 0 "+lease)
-	defer keepWriting(t, 1, func(ctx context.Context, i int) {
+	stop := keepWriting(t, 1, func(ctx context.Context, i int) {
 		_, _ = db.Do(ctx, "INCR", "counter")
 		_, _ = db.Do(ctx, "CONSUL", "WRITE", "delete", fmt.Sprint("a", i), "", 0, 0, "", "lock", fmt.Sprint("a", i+1), "v", i+1, 0, lease)
-	})()
+	})
+	defer stop()
 	want := regexp.MustCompile(`^{(?:"flags":(\d+),)?"key":"a(\d+)","lease":"` + lease + `",.*\n{"flags":7,"key":"counter",`)
 	for range 5 {
 		out := harness.MustCLI(t, time.Minute, "list", "--values", "--output", "json", "--addr", n.Resp).Stdout

@@ -111,8 +111,9 @@ func (w *world) growFirstNode() bool {
 	}
 
 	w.note("", "FAULT power cut; %s boots first, without its volume", first.name)
+	var ups []func()
 	for _, m := range w.machines {
-		defer m.down(true)()
+		ups = append(ups, m.down(true))
 	}
 	var volume *simdisk.Mem
 	first.locked(func() { volume = first.disk })
@@ -124,5 +125,9 @@ func (w *world) growFirstNode() bool {
 	}
 	first.down(false)
 	first.insert(volume)
-	return w.verdict(oneLeader, first.name+" without its volume", err)
+	passed := w.verdict(oneLeader, first.name+" without its volume", err)
+	for _, up := range ups {
+		up()
+	}
+	return passed
 }
