@@ -196,23 +196,6 @@ func awaitAbove(t *testing.T, n *harness.Node, metric string, before float64) {
 	})
 }
 
-// awaitFile returns as soon as a file matches a pattern. A busy machine can miss a brief file, so it
-// also returns when the work is over, if there is a function that tells.
-func awaitFile(t *testing.T, pattern string, over func() bool) {
-	t.Helper()
-	for looks, end := 1, time.Now().Add(time.Minute); time.Now().Before(end); looks++ {
-		if found, _ := filepath.Glob(pattern); len(found) > 0 {
-			return
-		}
-		if over != nil && looks%500 == 0 && over() {
-			t.Logf("the moment with %s was missed", pattern)
-			return
-		}
-		time.Sleep(time.Millisecond)
-	}
-	t.Fatalf("no file matches %s", pattern)
-}
-
 // restoreThroughPowerCuts ends the cluster, and restores its backup on one of its volumes. The power
 // fails during the first try, and right after the second.
 func restoreThroughPowerCuts(t *testing.T, c *harness.Cluster, v *vfstest.Volume) *harness.Node {

@@ -131,3 +131,20 @@ func TestContinuousBackupThatCannotStoreTheLastWritesFails(t *testing.T) {
 		t.Error(o, err)
 	}
 }
+
+// awaitFile returns as soon as a file matches a pattern. A busy machine can miss a brief file, so it
+// also returns when the work is over, if there is a function that tells.
+func awaitFile(t *testing.T, pattern string, over func() bool) {
+	t.Helper()
+	for looks, end := 1, time.Now().Add(time.Minute); time.Now().Before(end); looks++ {
+		if found, _ := filepath.Glob(pattern); len(found) > 0 {
+			return
+		}
+		if over != nil && looks%500 == 0 && over() {
+			t.Logf("the moment with %s was missed", pattern)
+			return
+		}
+		time.Sleep(time.Millisecond)
+	}
+	t.Fatalf("no file matches %s", pattern)
+}
