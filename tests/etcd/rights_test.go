@@ -94,7 +94,7 @@ func TestRuleAgainstEtcdShutsRootOut(t *testing.T) {
 	t.Parallel()
 	ctx, n := testContext(t), start(t, 1).Nodes[0]
 	root := enableLogins(t, connect(t, n))("root")
-	ok(t, harness.DialRedis(t, n.Resp), "ACL SETUSER root -etcd")
+	ok(t, harness.DialRedis(t, n.Resp), "AUTH pw", "ACL SETUSER root -etcd")
 	put, err := root.Put(ctx, "key", "")
 	wantError(t, "a put", rpctypes.ErrPermissionDenied, put, err)
 	blob, err := must(pb.NewMaintenanceClient(root.ActiveConnection()).Snapshot(ctx, &pb.SnapshotRequest{}))(t).Recv()

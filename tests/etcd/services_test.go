@@ -218,12 +218,23 @@ func TestRolesReachOnlyEtcdsKeys(t *testing.T) {
 		t.Errorf("a watch whose right was taken away: %+v", r)
 	}
 
-	leader := cluster.Leader()
+	findLeader := func() (leader *harness.Node) { // the harness does not log in
+		harness.Eventually(t, testTimeout, "a leader", func() error {
+			for _, leader = range cluster.Nodes {
+				if s, err := root.Status(ctx, endpoints(leader)[0]); err == nil && s.Leader == s.Header.MemberId {
+					return nil
+				}
+			}
+			return rpctypes.ErrNoLeader
+		})
+		return leader
+	}
+	leader := findLeader()
 	admin, next := dial(t, clientv3.Config{Endpoints: endpoints(leader), Username: "admin", Password: "pw"}), cluster.Others(leader)[0]
 	moved, err := admin.MoveLeader(ctx, 1)
 	wantError(t, "an unknown member", rpctypes.ErrBadLeaderTransferee, moved, err)
 	must(admin.MoveLeader(ctx, must(root.Status(ctx, endpoints(next)[0]))(t).Header.MemberId))(t)
-	if now := cluster.Leader(); now != next {
+	if now := findLeader(); now != next {
 		t.Errorf("%s leads, want %s", now.ID, next.ID)
 	}
 }
