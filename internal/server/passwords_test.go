@@ -103,9 +103,11 @@ func TestStartBringsNoRevokedPasswordBack(t *testing.T) {
 			m.restartWith(withPassword(password))
 			r.onlyLogin(m, "other")
 		}
+		m.restartWith(withPassword("new")) // so that the cluster forgets the edit to "old"
+		m.dial("AUTH new", "ACL SETUSER default resetpass >other")
 		r.kill(m)
 		m.disk = simdisk.NewMem()
-		m.start()
+		m.restartWith(withPassword("old"))
 		r.awaitWhole()
 		r.onlyLogin(m, "other")
 		if !strings.Contains(r.log.String(), "RAFTCASK_PASSWORD is out of date") {
