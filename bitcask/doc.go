@@ -72,9 +72,9 @@
 // own, so readers can find the frames behind a damaged one.
 //
 // Each Backup adds a generation to its directory. A generation has the same files as a store, and
-// its manifest has a saved checkpoint named "backup". It gets its name last, so an interrupted backup
-// adds none. Given a backup directory, Verify checks all generations, and the other functions read
-// the newest.
+// its manifest has a saved checkpoint named "backup". It gets its name last, so an interrupted
+// backup adds none. Given a backup directory, Verify checks all generations, and the other
+// functions read the newest.
 //
 // # Goroutines
 //

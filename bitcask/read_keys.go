@@ -22,7 +22,8 @@ const (
 // certain order either way.
 //
 // If a commit changes a key before the walk reaches it, the keydir no longer has a version of the
-// pin's time, and the pin has noted the key. Otherwise the walk finds it, and the pin never notes it.
+// pin's time, and the pin has noted the key. Otherwise the walk finds it, and the pin never notes
+// it.
 func (p *Pin) EachKey(prefix []byte, inOrder bool, fn func(key []byte, it Item) Step) error {
 	w := keyWalk{pin: p, prefix: prefix, inOrder: inOrder, from: prefix}
 	for p.walked < keydir.Shards {

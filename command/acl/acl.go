@@ -17,8 +17,8 @@
 // If the user has an ID, the words "&id:ID reset" stand before the rules. ACL LIST leaves them out.
 // Earlier versions, which know no IDs, take the first word for a channel, which the second word
 // removes. In the same way, "&rule:-debug" before "resetchannels" stands for a rule that they do
-// not know. Otherwise they would switch the user off. "&given:HASH" may stand before "reset" too; see
-// Users.WithGiven.
+// not know. Otherwise they would switch the user off. "&given:HASH" may stand before "reset" too;
+// see Users.WithGiven.
 package acl
 
 import (

@@ -158,8 +158,8 @@ func (c *call) errorOfLogin(refused *command.Reply) error {
 	return err
 }
 
-// A token is USER.SECRET.sealed, with the first two parts in base64. While a member may run a release
-// that cannot open such a secret, the token is USER.PASSWORD.
+// A token is USER.SECRET.sealed, with the first two parts in base64. While a member may run a
+// release that cannot open such a secret, the token is USER.PASSWORD.
 const sealedSuffix = ".sealed"
 
 func (s *session) newToken(user, password string) string {

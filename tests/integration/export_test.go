@@ -61,7 +61,8 @@ func TestExportLeavesOutNoDatabaseUnasked(t *testing.T) {
 	n, dir := startWithAPI(t, 1).Nodes[0], harness.TempDir(t)
 	mustAll(t, harness.DialRedis(t, n.Resp), "SET color blue", "SELECT 3", "SET size large EX 3600")
 	wantExit(t, n, 1, "these have keys too: 3; export each with --db", "export", dir+"/all.jsonl")
-	wantExit(t, n, 0, "exported 1 key", "export", dir+"/all.jsonl", "--db", "0") // the refusal has left no file
+	// The refusal has left no file.
+	wantExit(t, n, 0, "exported 1 key", "export", dir+"/all.jsonl", "--db", "0")
 	wantExit(t, n, 0, "exported 1 key", "export", dir+"/some.jsonl", "--prefix", "co")
 	wantExit(t, n, 0, `"key":"size","raftcask_expires_at":"2`, "export", "-", "--format", "jsonl", "--db", "3")
 	wantExit(t, n, 1, "overwrites nothing", "export", dir+"/all.jsonl", "--db", "3")

@@ -45,7 +45,8 @@ func (e expiry) text() string {
 
 var (
 	likeExpiry = regexp.MustCompile(`expir|(^|[^a-z])(p?ttl|lease([^a-z]|id|$))|ttl$|time.?to.?live|valid.?until|max.?age|lifetime`)
-	// A program that reads a column with gaps may write its numbers as 600.0. But 1.000 may be a thousand.
+	// A program that reads a column with gaps may write its numbers as 600.0. But 1.000 may be a
+	// thousand.
 	wholeSeconds = regexp.MustCompile(`^([1-9]\d{0,8})(\.00?)?$`)
 	longYear     = regexp.MustCompile(`^\d{5,9}-`)
 )

@@ -1,7 +1,8 @@
 package redismove
 
 // This file finds the keys that the source has lost after their copy, such as a queue that a worker
-// has drained. A second scan cannot show them. Nor can a count: keys expire, and a scan repeats some.
+// has drained. A second scan cannot show them. Nor can a count: keys expire, and a scan repeats
+// some.
 
 import (
 	"bytes"

@@ -14,8 +14,8 @@ import (
 // gone is the answer of TYPE for a key that was deleted, or has expired.
 const gone = "none"
 
-// ExpiryField names the expiry time in JSON and in tables. import deletes data by it, so it is a name
-// that no column of a user's own table has by chance.
+// ExpiryField names the expiry time in JSON and in tables. import deletes data by it, so it is a
+// name that no column of a user's own table has by chance.
 const ExpiryField = "raftcask_expires_at"
 
 // FormatExpiry returns a Unix time in the form of RFC 3339, or with a longer year after 9999.

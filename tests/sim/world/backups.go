@@ -144,7 +144,8 @@ func (w *world) takeBackup(j job, addrs string, archive bool) (backup, error) {
 	return b, nil
 }
 
-// checkEarlierBackup checks that backupDir has all complete backups, and restores one of its moments.
+// checkEarlierBackup checks that backupDir has all complete backups, and restores one of its
+// moments.
 func (w *world) checkEarlierBackup() error {
 	t := w.backups.full.afterPowerCut()
 	spans, err := t.inspect()

@@ -46,8 +46,9 @@ type download struct {
 	err  error
 }
 
-// Open returns the clusters below an address, which may also be that of one cluster's place. Line has
-// one cluster: Open refuses an ambiguous address. If there are several, each End includes the log.
+// Open returns the clusters below an address, which may also be that of one cluster's place. Line
+// has one cluster: Open refuses an ambiguous address. If there are several, each End includes the
+// log.
 func Open(ctx context.Context, source Source) (*Prefix, error) {
 	m, markerErr := readMarker(ctx, source)
 	if markerErr != nil && !errors.Is(markerErr, errMarker) && !errors.Is(markerErr, s3.ErrArchived) {
