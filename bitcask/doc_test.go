@@ -4,21 +4,18 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"go/types"
 	"path/filepath"
 	"reflect"
 	"regexp"
-	"strings"
 	"testing"
 )
 
-// go doc shows no fields for an alias of an internal type, so its comment must list them.
+// go doc shows no fields for an alias of a type of another package, so its comment must list them.
 func TestGoDocShowsTheFieldsOfEachType(t *testing.T) {
 	aliases := map[string]any{
-		"BackupReport": BackupReport{}, "RemoteCheckpoint": RemoteCheckpoint{}, "BackupOrigin": BackupOrigin{}, "LostKey": LostKey{},
-		"CorruptError": CorruptError{}, "Damage": Damage{}, "VerifyReport": VerifyReport{}, "DumpRecord": DumpRecord{},
-		"SalvageReport": SalvageReport{}, "Kind": struct{}{},
-		"BackupHistory": BackupHistory{}, "BackupGeneration": BackupGeneration{}, "BackupDir": BackupDir{},
+		"BackupReport": BackupReport{}, "BackupHistory": BackupHistory{}, "BackupGeneration": BackupGeneration{},
+		"CorruptError": CorruptError{}, "Damage": Damage{}, "VerifyReport": VerifyReport{}, "SalvageReport": SalvageReport{},
+		"LostKey": LostKey{}, "MergeWindow": MergeWindow{}, "SyncHistogram": SyncHistogram{}, "Durability": struct{}{},
 	}
 	names, err := filepath.Glob("*.go")
 	must(t, err)
@@ -46,31 +43,9 @@ func TestGoDocShowsTheFieldsOfEachType(t *testing.T) {
 	}
 }
 
-func TestGoDocSaysWhichMethodsAreOnlyForRaft(t *testing.T) {
-	names, err := filepath.Glob("*.go")
-	must(t, err)
-	var listed string
-	comments := map[string]string{}
-	for _, name := range names {
-		if strings.HasSuffix(name, "_test.go") || name == "simulation.go" {
-			continue
-		}
-		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ParseComments)
-		must(t, err)
-		for _, decl := range file.Decls {
-			if d, ok := decl.(*ast.GenDecl); ok && strings.HasPrefix(d.Doc.Text(), "Store is ") {
-				listed = d.Doc.Text()
-			}
-			if f, ok := decl.(*ast.FuncDecl); ok && f.Recv != nil && f.Name.IsExported() && types.ExprString(f.Recv.List[0].Type) == "*Store" {
-				comments[f.Name.Name] = f.Doc.Text()
-			}
-		}
-	}
-	for method := range reflect.TypeFor[*Store]().Methods() {
-		comment, declared := comments[method.Name]
-		forApplications := regexp.MustCompile(`\b` + method.Name + `\b`).MatchString(listed)
-		if declared && forApplications == strings.Contains(comment, "Only for Raft") {
-			t.Errorf("either list %s in the comment of Store, or say that it is only for Raft", method.Name)
-		}
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clock"
 	"github.com/raftcask/raftcask/cluster/internal/confirm"
@@ -68,14 +68,14 @@ type (
 	// nodeReport is what the sender learns from both of these answers (Node.learnFrom).
 	nodeReport struct {
 		delayReport
-		Fullness    bitcask.Fullness   `json:"fullness,omitempty"`
-		ReserveUse  bitcask.ReserveUse `json:"reserve_use,omitempty"`
-		Memory      MemoryLimit        `json:"memory,omitzero"`
-		Syncs       disklog.SyncTimes  `json:"syncs,omitzero"`
-		Marks       *watermark.Set     `json:"marks,omitempty"`
-		Quarantined bool               `json:"sidelined,omitempty"`    // the node takes no part in any majority
-		Backlog     time.Duration      `json:"backlog,omitempty"`      // of a leader; see Group.Backlog
-		SlowCommits bool               `json:"slow_commits,omitempty"` // see replicas.Far
+		Fullness    engine.Fullness   `json:"fullness,omitempty"`
+		ReserveUse  engine.ReserveUse `json:"reserve_use,omitempty"`
+		Memory      MemoryLimit       `json:"memory,omitzero"`
+		Syncs       disklog.SyncTimes `json:"syncs,omitzero"`
+		Marks       *watermark.Set    `json:"marks,omitempty"`
+		Quarantined bool              `json:"sidelined,omitempty"`    // the node takes no part in any majority
+		Backlog     time.Duration     `json:"backlog,omitempty"`      // of a leader; see Group.Backlog
+		SlowCommits bool              `json:"slow_commits,omitempty"` // see replicas.Far
 	}
 
 	// healthRequest asks the leader how many nodes the cluster can lose.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft/disklog"
 	"github.com/raftcask/raftcask/cluster/votes"
 )
@@ -17,7 +17,7 @@ import (
 // watchedStore records damage that reads find. Damage that is found while the store is opened,
 // truncated or merged is handled elsewhere.
 type watchedStore struct {
-	*bitcask.Store
+	*engine.Store
 	group *Group
 }
 
@@ -28,9 +28,9 @@ func (w *watchedStore) Damaged(err error) (elsewhere bool) {
 	return len(others) > 0 && !w.group.damage.isStranded()
 }
 
-func (w *watchedStore) Read(key []byte, maxBytes int) ([]byte, bitcask.Item, error) {
+func (w *watchedStore) Read(key []byte, maxBytes int) ([]byte, engine.Item, error) {
 	value, item, err := w.Store.Read(key, maxBytes)
-	if err != nil && errors.Is(err, bitcask.ErrCorrupt) {
+	if err != nil && errors.Is(err, engine.ErrCorrupt) {
 		w.group.damage.note(err)
 	}
 	return value, item, err

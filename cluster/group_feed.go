@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/propose"
 	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/data/note"
@@ -30,17 +30,17 @@ func (l feedLog) Oldest() uint64 {
 
 func (l feedLog) Entry(index uint64) (*feed.Entry, error) {
 	if index <= l.Oldest() { // raft's cache may have it, but the history should not depend on luck
-		return nil, bitcask.ErrNoEntry
+		return nil, engine.ErrNoEntry
 	}
 	stored, err := l.logs.AppliedEntry(index)
 	if err != nil {
-		if errors.Is(err, bitcask.ErrCorrupt) {
+		if errors.Is(err, engine.ErrCorrupt) {
 			l.damage.note(err)
 		}
 		return nil, err
 	}
 	e := &feed.Entry{Index: index, Term: stored.Term}
-	leaderTime, valid, err := stored.Changes(func(c bitcask.Change) {
+	leaderTime, valid, err := stored.Changes(func(c engine.Change) {
 		change := feed.Change{Op: feed.Set, Kind: c.Kind, Key: c.Key, Value: c.Value, ExpireAt: c.ExpireAt}
 		switch {
 		case c.Cleared:

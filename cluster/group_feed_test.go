@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 )
 
@@ -23,10 +23,10 @@ func TestLeaderAnswersNoReadBeforeItShowsWhatAFollowerShows(t *testing.T) {
 	release := sync.OnceFunc(func() { close(stop) })
 	defer release()
 	go func() { // commits wait for a walk
-		m, err := g.Store().Walk(nil, func([]byte, bitcask.Item) bitcask.Step {
+		m, err := g.Store().Walk(nil, func([]byte, engine.Item) engine.Step {
 			close(walking)
 			<-stop
-			return bitcask.Step{Stop: true}
+			return engine.Step{Stop: true}
 		})
 		if err == nil {
 			m.Close()

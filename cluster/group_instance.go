@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	"golang.org/x/sync/semaphore"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/internal/confirm"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
 	"github.com/raftcask/raftcask/cluster/propose"
@@ -47,7 +47,7 @@ type raftInstance struct {
 	serving   atomic.Bool   // the field raft is set
 	halted    atomic.Bool   // nothing more is applied, because a skip entry is committed (heal_skip.go)
 	stuck     atomic.Pointer[error]
-	fullness  atomic.Int32 // a bitcask.Fullness: the disks of a majority are at most this full (room_disks.go)
+	fullness  atomic.Int32 // an engine.Fullness: the disks of a majority are at most this full (room_disks.go)
 	disks     disks
 
 	changing     *semaphore.Weighted // held until raft has answered a change of the configuration
@@ -142,7 +142,7 @@ func (g *Group) newInstance() (*raftInstance, error) {
 // resumeBootstrap lets raft bootstrap again if a crash or a full disk interrupted the bootstrap:
 // raft had stored its first term, but no entry. raft refuses to bootstrap when it has a term, so
 // resumeBootstrap sets the term back to 0. This is safe, because nobody votes in term 1.
-func resumeBootstrap(store *bitcask.Store, stable *votes.Store, log *slog.Logger) error {
+func resumeBootstrap(store *engine.Store, stable *votes.Store, log *slog.Logger) error {
 	if applied, _ := store.Applied(); applied > 0 || store.LastIndex() > 0 || stable.Term() != 1 {
 		return nil
 	}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/internal/rig/seedtest"
@@ -234,7 +234,7 @@ func TestSyncThatFailsAfterAFollowerHasAnsweredIsFatal(t *testing.T) {
 		c.three()
 		w := c.beginWrite(t, disks, syscall.EIO)
 		w.release()
-		w.leader.awaitEnd(t, bitcask.ErrPoisoned)
+		w.leader.awaitEnd(t, engine.ErrPoisoned)
 		if w.leader.Live() == nil {
 			t.Error("the node is alive after a failed sync")
 		}
@@ -299,7 +299,7 @@ func TestFailedSyncInTheBackgroundEndsAQuietNode(t *testing.T) {
 		c.write("k", "1")
 		failing.Store(true)
 		_, _ = n.group.instance().snapshots.Take(true) // it fails, unless another sync has failed first
-		n.awaitEnd(t, bitcask.ErrPoisoned)
+		n.awaitEnd(t, engine.ErrPoisoned)
 		c.kill(n)
 	})
 }

@@ -3,7 +3,7 @@ package cluster
 import (
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
 
@@ -67,7 +67,7 @@ func (t *snapshotter) look() {
 // trailingBytes returns how much log a snapshot leaves. A follower that has missed more needs a copy
 // of all data. So the default grows to a third of the data, while that takes at most a quarter of
 // the room that the volume has for the log.
-func trailingBytes(limits *Limits, stats *bitcask.Stats, volume func() vitals.Use) int64 {
+func trailingBytes(limits *Limits, stats *engine.Stats, volume func() vitals.Use) int64 {
 	isDefault := limits.SnapshotBytes == defaultSnapshotBytes && limits.TrailingBytes == defaultSnapshotBytes/2
 	entryBytes := stats.LogBytes / int64(max(stats.LogEntries, 1))
 	grown := min(stats.LiveBytes/3, entryBytes*maxTrailingEntries)

@@ -3,7 +3,7 @@ package cluster
 import (
 	"testing"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
 
@@ -17,7 +17,7 @@ func TestTrailingLogGrowsWithTheData(t *testing.T) {
 		"a setting":     {64, 9000, 100_000, 4096, 64},
 	} {
 		limits := Limits{SnapshotBytes: defaultSnapshotBytes, TrailingBytes: c.setting * mib}
-		stats := bitcask.Stats{LiveBytes: c.live * mib, LogBytes: 200 * mib, LogEntries: uint64(200 * mib / c.entryBytes)}
+		stats := engine.Stats{LiveBytes: c.live * mib, LogBytes: 200 * mib, LogEntries: uint64(200 * mib / c.entryBytes)}
 		got := trailingBytes(&limits, &stats, func() vitals.Use { return vitals.Use{Used: c.live * mib, Limit: (c.live + c.free) * mib} })
 		if got != c.want*mib {
 			t.Errorf("%s: %d MiB, want %d", name, got/mib, c.want)

@@ -6,7 +6,7 @@ import (
 	"log/slog"
 	"sync/atomic"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
@@ -21,7 +21,7 @@ import (
 
 // damage knows whether this node's data is damaged. Whoever meets damage calls note.
 type damage struct {
-	store *bitcask.Store
+	store *engine.Store
 	log   *slog.Logger
 	wake  wait.Signal // wakes the membership loop, which calls stopIfDamaged
 
@@ -91,7 +91,7 @@ func (d *damage) verifySnapshots(ctx context.Context) {
 		if err != nil {
 			continue // the store is closed
 		}
-		if err := checkpoint.Verify(ctx); errors.Is(err, bitcask.ErrCorrupt) {
+		if err := checkpoint.Verify(ctx); errors.Is(err, engine.ErrCorrupt) {
 			d.note(err)
 		}
 		checkpoint.Release()

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 )
@@ -47,7 +47,7 @@ func TestNodeWithDamageStopsUnlessItIsNeeded(t *testing.T) {
 		c.kill(away)
 		spoilKey(t, leader, "broken", "a value that the disk spoils")
 		mustGoOn(t, leader)
-		if leader.group.entryDamaged(leader.group.store.LastIndex()+1, bitcask.ErrCorrupt) {
+		if leader.group.entryDamaged(leader.group.store.LastIndex()+1, engine.ErrCorrupt) {
 			t.Error("it would go on without an entry that it has not applied")
 		}
 		if leader.group.exceeds(0, 0) {
@@ -57,7 +57,7 @@ func TestNodeWithDamageStopsUnlessItIsNeeded(t *testing.T) {
 			t.Errorf("what is intact is %q", v)
 		}
 		c.mustStart(away.id, away.peerAddr, 3)
-		leader.awaitEnd(t, bitcask.ErrCorrupt)
+		leader.awaitEnd(t, engine.ErrCorrupt)
 		if leader.group.IsLeader() {
 			t.Error("it stopped without handing over")
 		}
@@ -68,7 +68,7 @@ func TestNodeWithDamageStopsUnlessItIsNeeded(t *testing.T) {
 func spoilKey(t *testing.T, n *testNode, key, value string) {
 	t.Helper()
 	spoil(t, n, value)
-	if _, _, _, err := n.group.ReadTx().Get([]byte(key)); !errors.Is(err, bitcask.ErrCorrupt) {
+	if _, _, _, err := n.group.ReadTx().Get([]byte(key)); !errors.Is(err, engine.ErrCorrupt) {
 		t.Fatalf("%s reads the damaged value of %s as %v", n.id, key, err)
 	}
 }
@@ -164,7 +164,7 @@ func TestDamagedLogEntryIsRefusedAtTheStart(t *testing.T) {
 		})
 		c.kill(n)
 		spoil(t, n, "a value that the disk spoils")
-		if _, err := c.start(n.id, n.peerAddr, 1); !errors.Is(err, bitcask.ErrCorrupt) || !strings.Contains(err.Error(), "at offset") {
+		if _, err := c.start(n.id, n.peerAddr, 1); !errors.Is(err, engine.ErrCorrupt) || !strings.Contains(err.Error(), "at offset") {
 			t.Errorf("it starts with %v", err)
 		}
 	})

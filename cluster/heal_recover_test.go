@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
@@ -124,7 +124,7 @@ func TestNewClusterReplacesNoBackupOfTheOldOne(t *testing.T) {
 			}
 			copied := filepath.Join(c.dir, "copied")
 			must(t, errors.Join(run("n1", 5), os.CopyFS(copied, os.DirFS(filepath.Join(c.dir, "n1"))), run("n1", 5), found(copied, filepath.Join(c.dir, "n1+again"))))
-			if err := run("n1+again", 50); !errors.Is(err, bitcask.ErrNotEmpty) {
+			if err := run("n1+again", 50); !errors.Is(err, engine.ErrNotEmpty) {
 				t.Errorf("its backup where that of the old cluster is: %v", err)
 			}
 		})
@@ -138,7 +138,7 @@ func TestRecoverRefusesWhatItCannotKnow(t *testing.T) {
 			t.Errorf("an empty directory: %v", err)
 		}
 		c, n := oneNode(t, nil)
-		if _, err := datadir.Recover(n.cfg.Dir); !errors.Is(err, bitcask.ErrLocked) {
+		if _, err := datadir.Recover(n.cfg.Dir); !errors.Is(err, engine.ErrLocked) {
 			t.Errorf("a running node: %v", err)
 		}
 		alone := c.mustStart("n2", "", 0)
@@ -158,7 +158,7 @@ func TestRecoverRefusesWhatItCannotKnow(t *testing.T) {
 func TestSalvagedStoreBecomesACluster(t *testing.T) {
 	t.Parallel()
 	salvaged := filepath.Join(t.TempDir(), "salvaged")
-	if _, err := bitcask.Salvage(t.Context(), clustertest.Backup(t, true), salvaged, &bitcask.Options{Replicated: true}); err != nil {
+	if _, err := engine.Salvage(t.Context(), clustertest.Backup(t, true), salvaged, &engine.Options{Replicated: true}); err != nil {
 		t.Fatal(err)
 	}
 	for name, from := range map[string]string{"salvaged store": salvaged, "backup of an embedded store": clustertest.Backup(t, false)} {
@@ -187,7 +187,7 @@ func TestSalvagedStoreIsNotTakenForTheNodesOwn(t *testing.T) {
 		c.kill(n)
 		cask := filepath.Join(datadir.Group(n.cfg.Dir), "cask")
 		must(t, os.Rename(cask, cask+".old"))
-		if _, err := bitcask.Salvage(t.Context(), cask+".old", cask, &bitcask.Options{Replicated: true}); err != nil {
+		if _, err := engine.Salvage(t.Context(), cask+".old", cask, &engine.Options{Replicated: true}); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := c.start(n.id, n.peerAddr, 1); !errors.Is(err, ErrIdentity) || !strings.Contains(err.Error(), "salvage") {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 )
@@ -150,7 +150,7 @@ func TestLogThatRaftBelievesInIsNotThere(t *testing.T) {
 		term := s.raft.CurrentTerm()
 		c.isolate(old, true)
 		// The entries go directly to raft, because the proposer would keep only two of them in flight.
-		var batch bitcask.Batch
+		var batch engine.Batch
 		for range 600 {
 			batch.Reset(term, 0)
 			s.raft.Apply(bytes.Clone(batch.Bytes()), 0)

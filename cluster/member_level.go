@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/internal/data/downgrade"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
@@ -50,7 +50,7 @@ type levels struct {
 // level that it has read last, so that no client is told of a lower one.
 func (g *Group) Level() int {
 	value, err := g.store.Get(keyspace.Level)
-	if errors.Is(err, bitcask.ErrCorrupt) {
+	if errors.Is(err, engine.ErrCorrupt) {
 		g.damage.note(err)
 		return int(g.lastLevel.Load())
 	}
@@ -289,7 +289,7 @@ func (l *levels) noStray() error {
 		l.stray = nil
 	}
 	for cursor, more := uint64(0), true; more && l.stray == nil; more = cursor != 0 {
-		cursor = store.ScanKeys(cursor, 1024, func(key []byte, _ bitcask.Item) {
+		cursor = store.ScanKeys(cursor, 1024, func(key []byte, _ engine.Item) {
 			if keyspace.Reserved(key) && !keyspace.IsSetting(key) {
 				l.stray = slices.Clone(key)
 			}

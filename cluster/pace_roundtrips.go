@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft/disklog"
 )
 
@@ -64,7 +64,7 @@ func (p *peerTimes) note(id string, took time.Duration, report *nodeReport) {
 	h.heard, h.syncs, h.backlog = time.Now(), report.Syncs, report.Backlog
 	h.slowCommits = report.SlowCommits
 	h.delays = report.delayReport
-	h.quarantined = report.Quarantined || report.Fullness != bitcask.HasRoom
+	h.quarantined = report.Quarantined || report.Fullness != engine.HasRoom
 	if h.heard.Sub(h.second) >= time.Second {
 		h.second, h.quickest = h.heard, append(lastOf(h.quickest, tripSeconds-1), took)
 	}

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -14,7 +14,7 @@ import (
 // would step down. If the followers could not store it, the write would stay in flight, and reads
 // would wait for its outcome. So the leader refuses writes while its own disk is full, or while no
 // majority has room. Each node's engine keeps room for elections, and for entries that arrive
-// before the leader knows that the disk is full (bitcask/space_logreserve.go).
+// before the leader knows that the disk is full (bitcask/engine/space_logreserve.go).
 //
 // The leader asks the voters every second, and after every 2 MiB that it has proposed. If its own
 // disk is full and a majority has room, another node takes over.
@@ -36,7 +36,7 @@ const (
 // disks is what a leader knows about the disks of the other voters.
 type disks struct {
 	askedAt    uint64       // the bytes that had been proposed when the leader asked last; only the proposer uses it
-	reserveUse atomic.Int32 // a bitcask.ReserveUse: a majority has used at most this much
+	reserveUse atomic.Int32 // an engine.ReserveUse: a majority has used at most this much
 
 	mu     sync.Mutex
 	asking map[string]bool
@@ -45,19 +45,19 @@ type disks struct {
 
 // Fullness implements propose.Engine. It includes the other voters: a majority must have room for
 // each write.
-func (s awakeStore) Fullness() bitcask.Fullness {
+func (s awakeStore) Fullness() engine.Fullness {
 	d := &s.instance.disks
 	if proposed := s.instance.group.counters.EntryBytes.Load(); proposed-d.askedAt >= diskCheckBytes {
 		d.askedAt = proposed
 		s.instance.askDisks()
 		s.instance.group.memory.wake.Notify()
 	}
-	return max(s.watchedStore.Fullness(), bitcask.Fullness(s.instance.fullness.Load()))
+	return max(s.watchedStore.Fullness(), engine.Fullness(s.instance.fullness.Load()))
 }
 
 // ReserveUse includes the other voters, as Fullness does.
-func (s awakeStore) ReserveUse() bitcask.ReserveUse {
-	return max(s.watchedStore.ReserveUse(), bitcask.ReserveUse(s.instance.disks.reserveUse.Load()))
+func (s awakeStore) ReserveUse() engine.ReserveUse {
+	return max(s.watchedStore.ReserveUse(), engine.ReserveUse(s.instance.disks.reserveUse.Load()))
 }
 
 // watchDisks asks the other voters, while this node leads, whether their disks are full. If the
@@ -76,8 +76,8 @@ func (s *raftInstance) watchDisks() {
 			d.mu.Unlock()
 		}
 		if !leads {
-			s.fullness.Store(int32(bitcask.HasRoom))
-			d.reserveUse.Store(int32(bitcask.ReserveAmple))
+			s.fullness.Store(int32(engine.HasRoom))
+			d.reserveUse.Store(int32(engine.ReserveAmple))
 			continue
 		}
 		s.askDisks()
@@ -85,11 +85,11 @@ func (s *raftInstance) watchDisks() {
 		d.mu.Lock()
 		fullest, successor := s.compareDisks(others)
 		d.mu.Unlock()
-		full := g.store.Fullness() != bitcask.HasRoom
-		if full || fullest != bitcask.HasRoom {
+		full := g.store.Fullness() != engine.HasRoom
+		if full || fullest != engine.HasRoom {
 			pause /= 10
 		}
-		if full && s.fullness.Load() == int32(bitcask.HasRoom) && successor != "" {
+		if full && s.fullness.Load() == int32(engine.HasRoom) && successor != "" {
 			if err := g.Transfer(s.ctx, successor); err != nil {
 				g.log.Debug("the disk is full, and nobody else leads yet", "error", err)
 			}
@@ -110,7 +110,7 @@ func (s *raftInstance) advanceFullLog() {
 	left := 0
 	for wait.Tick(s.ctx, snapshotCheck) {
 		term, leads := s.leading()
-		if !leads || s.fullness.Load() == int32(bitcask.HasRoom) && g.store.Fullness() == bitcask.HasRoom {
+		if !leads || s.fullness.Load() == int32(engine.HasRoom) && g.store.Fullness() == engine.HasRoom {
 			left = 0
 			continue
 		}
@@ -152,24 +152,24 @@ func (s *raftInstance) askDisks() {
 // until there is an answer or an error from each of the other voters. It returns how full the
 // fullest disk is, and the node that should lead if the leader's disk is full: of the other nodes
 // with room, the one that has applied most. The caller must hold disks.mu.
-func (s *raftInstance) compareDisks(others []string) (fullest bitcask.Fullness, successor string) {
-	all := []bitcask.Fullness{s.group.store.Fullness()}
-	uses := []bitcask.ReserveUse{s.group.store.ReserveUse()}
+func (s *raftInstance) compareDisks(others []string) (fullest engine.Fullness, successor string) {
+	all := []engine.Fullness{s.group.store.Fullness()}
+	uses := []engine.ReserveUse{s.group.store.ReserveUse()}
 	var latest uint64
 	for _, id := range others {
 		r, known := s.disks.last[id]
 		if !known {
-			return bitcask.HasRoom, ""
+			return engine.HasRoom, ""
 		}
 		a := r.answer
 		if r.err != nil || a.Quarantined {
 			continue
 		}
-		if a.Fullness == bitcask.Full && a.ReserveUse == bitcask.ReserveAmple { // release 0.9 does not report it
-			a.ReserveUse = bitcask.ReserveExhausted
+		if a.Fullness == engine.Full && a.ReserveUse == engine.ReserveAmple { // release 0.9 does not report it
+			a.ReserveUse = engine.ReserveExhausted
 		}
 		all, uses = append(all, a.Fullness), append(uses, a.ReserveUse)
-		if a.Fullness == bitcask.HasRoom && a.LastIndex >= latest {
+		if a.Fullness == engine.HasRoom && a.LastIndex >= latest {
 			successor, latest = id, a.LastIndex
 		}
 	}

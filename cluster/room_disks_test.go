@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
@@ -54,7 +54,7 @@ func (c *smallDisks) fill(ids ...string) {
 		for range 500 { // a full leader may have given way to one with room
 			key := "k" + strconv.Itoa(len(c.acked))
 			err := tryPut(c.leader(), key, largeValue)
-			if refused = errors.Is(err, bitcask.ErrNoSpace); refused {
+			if refused = errors.Is(err, engine.ErrNoSpace); refused {
 				break
 			}
 			if err != nil {
@@ -120,7 +120,7 @@ func TestReadsGoOnWhileDisksAreFull(t *testing.T) {
 			c.fill(full...)
 			leader = c.leader()
 			for i := range 100 {
-				if err := tryPut(leader, "refused", largeValue); !errors.Is(err, bitcask.ErrNoSpace) || !Definite(err) {
+				if err := tryPut(leader, "refused", largeValue); !errors.Is(err, engine.ErrNoSpace) || !Definite(err) {
 					t.Fatalf("write %d to full disks ended with %v", i, err)
 				}
 				c.mustRead(leader)
@@ -191,7 +191,7 @@ func TestWriteIsRefusedIfTheOnlyFollowerLeftIsFull(t *testing.T) {
 		c.kill(others[0])
 		c.fill(others[1].id)
 		for range 100 {
-			if err := tryPut(c.leader(), "refused", largeValue); !errors.Is(err, bitcask.ErrNoSpace) {
+			if err := tryPut(c.leader(), "refused", largeValue); !errors.Is(err, engine.ErrNoSpace) {
 				t.Fatalf("a write that no majority has room for: %v", err)
 			}
 			c.mustRead(c.leader())
@@ -301,7 +301,7 @@ func TestLeaderStaysOnDisksThatGiveNoRoomBack(t *testing.T) {
 			leader := c.leader()
 			term := leader.group.LeaderTerm()
 			for i := range 10 {
-				if err := tryPut(leader, "refused", largeValue); !errors.Is(err, bitcask.ErrNoSpace) {
+				if err := tryPut(leader, "refused", largeValue); !errors.Is(err, engine.ErrNoSpace) {
 					t.Fatalf("write %d: %v", i, err)
 				}
 				key := strconv.Itoa(i)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/datadir"
 )
 
@@ -211,7 +211,7 @@ func (c *census) unfit(id string) string { return c.problem(id, readyLag) }
 func (c *census) stores(id string) bool {
 	a := c.answers[id]
 	damaged := a.Disk.Troubled() && a.Disk.Fault == datadir.Damaged && a.Disk.Stage != StageCopying
-	return c.unfit(id) == "" || (damaged && !a.Quarantined && a.Fullness == bitcask.HasRoom && !c.lags(id, readyLag))
+	return c.unfit(id) == "" || (damaged && !a.Quarantined && a.Fullness == engine.HasRoom && !c.lags(id, readyLag))
 }
 
 // commits reports whether a cluster with these voters could commit now.

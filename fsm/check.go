@@ -5,7 +5,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 )
 
 // CheckRequest refuses entries that raft or the engine could not handle. Without this check, raft
@@ -42,7 +42,7 @@ func checkEntry(log *raft.Log) error {
 	default:
 		return fmt.Errorf("fsm: entry %d is of type %d, which no node writes", log.Index, log.Type)
 	}
-	e := bitcask.Entry{Index: log.Index, Kind: bitcask.Kind(log.Type), Data: log.Data, Ext: log.Extensions}
+	e := engine.Entry{Index: log.Index, Kind: engine.Kind(log.Type), Data: log.Data, Ext: log.Extensions}
 	if err := e.Check(); err != nil {
 		return fmt.Errorf("fsm: %w", err)
 	}

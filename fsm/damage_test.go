@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
@@ -30,7 +30,7 @@ func TestDamagedLogEntryStopsTheNodeBeforeRaftPanics(t *testing.T) {
 			return nil
 		})
 		quiet := slog.New(slog.DiscardHandler)
-		store, err := bitcask.Open("db", &bitcask.Options{Replicated: true, FS: fs, Logger: quiet, Scrub: bitcask.ScrubPolicy{Disabled: true}})
+		store, err := engine.Open("db", &engine.Options{Replicated: true, FS: fs, Logger: quiet, Scrub: engine.ScrubPolicy{Disabled: true}})
 		must(t, err)
 		defer func() { must(t, store.Close()) }()
 		must(t, NewLogStore(store).StoreLog(command(1, 1, 1, "k", "v")))
@@ -39,7 +39,7 @@ func TestDamagedLogEntryStopsTheNodeBeforeRaftPanics(t *testing.T) {
 		var stopped time.Time
 		logs.OnFatal = func(error) { stopped = time.Now() }
 		rotten.Store(true)
-		if err := logs.GetLog(1, new(raft.Log)); !errors.Is(err, bitcask.ErrCorrupt) {
+		if err := logs.GetLog(1, new(raft.Log)); !errors.Is(err, engine.ErrCorrupt) {
 			t.Fatalf("a damaged entry: %v", err)
 		}
 		if stopped.IsZero() || time.Since(stopped) < exitGrace {
@@ -74,7 +74,7 @@ func TestFailedSyncStopsTheNode(t *testing.T) {
 	n, broken, stopped := openBreakable(t, syscall.EIO, simdisk.OpSync)
 	n.fill(t, 1, 3)
 	broken.Store(true)
-	if err := n.log.StoreLog(command(4, 1, 1, "k", "v")); !errors.Is(err, bitcask.ErrPoisoned) || *stopped == 0 {
+	if err := n.log.StoreLog(command(4, 1, 1, "k", "v")); !errors.Is(err, engine.ErrPoisoned) || *stopped == 0 {
 		t.Errorf("an entry whose sync failed: %v; told to stop %d times", err, *stopped)
 	}
 }
@@ -105,7 +105,7 @@ func TestFailedAdoptionStopsTheNode(t *testing.T) {
 	arrived, err := deliver(t, leader, n)
 	must(t, err)
 	broken.Store(true)
-	if err := n.fsm.Restore(arrived); !errors.Is(err, bitcask.ErrPoisoned) || *stopped == 0 {
+	if err := n.fsm.Restore(arrived); !errors.Is(err, engine.ErrPoisoned) || *stopped == 0 {
 		t.Errorf("an adoption whose sync failed: %v; told to stop %d times", err, *stopped)
 	}
 }

@@ -1,7 +1,7 @@
-// Package fsm lets hashicorp/raft use a bitcask.Store as its log, its state machine and its
+// Package fsm lets hashicorp/raft use an engine.Store as its log, its state machine and its
 // snapshot store.
 //
-//	store, err := bitcask.Open(dir, &bitcask.Options{Replicated: true})
+//	store, err := engine.Open(dir, &engine.Options{Replicated: true})
 //	machine := fsm.New(store, logger)
 //	logs := fsm.NewLogStore(store)
 //	raft.NewRaft(conf, machine, logs, stable, fsm.NewSnapshotStore(logs), transport)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 )
 
 // ErrStaleTerm is the response to an entry that was evaluated in one term and stored in another.
@@ -18,7 +18,7 @@ var ErrStaleTerm = errors.New("fsm: the entry was evaluated in another term; it 
 
 // FSM is raft's state machine on top of a store. It makes the records of committed entries visible.
 type FSM struct {
-	store  *bitcask.Store
+	store  *engine.Store
 	logger *slog.Logger
 
 	// The following must not change after raft has started.
@@ -38,7 +38,7 @@ type FSM struct {
 var _ raft.BatchingFSM = (*FSM)(nil)
 
 // New returns the state machine of a store.
-func New(store *bitcask.Store, logger *slog.Logger) *FSM {
+func New(store *engine.Store, logger *slog.Logger) *FSM {
 	return &FSM{store: store, logger: logger, OnFatal: func(error) {}, OnCommit: func([]*raft.Log) {}, OnApplied: func() {}, OnClusterID: func(uint64, uint64, string) {}, OnAdopt: func() {}}
 }
 
@@ -48,7 +48,7 @@ const clusterMark = "raftcask-cluster\x00"
 // ClusterEntry returns an entry that names the cluster to which the log belongs, and changes no
 // keys. term is the current term.
 func ClusterEntry(term uint64, clusterID string) raft.Log {
-	var b bitcask.Batch
+	var b engine.Batch
 	b.Reset(term, 0)
 	return raft.Log{Data: b.Detach(), Extensions: []byte(clusterMark + clusterID)}
 }
@@ -83,7 +83,7 @@ func (f *FSM) ApplyBatch(logs []*raft.Log) []any {
 		if log.Type != raft.LogCommand {
 			continue
 		}
-		if term, ok := bitcask.BatchTerm(log.Data); ok && term != 0 && term != log.Term {
+		if term, ok := engine.BatchTerm(log.Data); ok && term != 0 && term != log.Term {
 			responses[i] = ErrStaleTerm
 		}
 		_, ext, _ := splitExtension(log.Extensions)

@@ -10,12 +10,12 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 type node struct {
-	store     *bitcask.Store
+	store     *engine.Store
 	log       *LogStore
 	fsm       *FSM
 	snapshots *SnapshotStore
@@ -26,7 +26,7 @@ func open(t *testing.T, dir string) *node { return openOn(t, nil, dir) }
 func openOn(t *testing.T, fs vfs.FS, dir string) *node {
 	t.Helper()
 	quiet := slog.New(slog.DiscardHandler)
-	store, err := bitcask.Open(dir, &bitcask.Options{Replicated: true, SegmentBytes: 4096, FS: fs, Logger: quiet})
+	store, err := engine.Open(dir, &engine.Options{Replicated: true, SegmentBytes: 4096, FS: fs, Logger: quiet})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +45,7 @@ func must(t testing.TB, err error) {
 // command returns an entry that sets key to value. The parameter valid is the term in which the
 // entry was evaluated.
 func command(index, term, valid uint64, key, value string) *raft.Log {
-	var b bitcask.Batch
+	var b engine.Batch
 	b.Reset(valid, 0)
 	_ = b.Put([]byte(key), []byte(value), 0)
 	return &raft.Log{Index: index, Term: term, Type: raft.LogCommand, Data: b.Detach()}

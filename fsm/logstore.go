@@ -8,13 +8,13 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 )
 
 // LogStore is raft's log in a store. It has a cache of its own. Do not add a raft.LogCache, which
 // would still return the old entries after the engine has replaced its log.
 type LogStore struct {
-	store   *bitcask.Store
+	store   *engine.Store
 	cache   logCache
 	holds   *holds
 	configs configurations
@@ -54,7 +54,7 @@ var ErrOutdated = errors.New("fsm: a snapshot already covers these entries")
 const exitGrace = 3 * time.Second
 
 // NewLogStore returns the log of a store that was opened with Options.Replicated.
-func NewLogStore(store *bitcask.Store) *LogStore {
+func NewLogStore(store *engine.Store) *LogStore {
 	return &LogStore{store: store, holds: newHolds(),
 		OnFatal: func(error) {}, OnCut: func(error) {}, OnDiverged: func(*DivergedError) {}, CanLack: func(uint64, error) bool { return false },
 	}
@@ -71,8 +71,8 @@ func (l *LogStore) FirstIndex() (uint64, error) { return l.store.FirstIndex(), n
 func (l *LogStore) LastIndex() (uint64, error) { return l.store.LastIndex(), nil }
 
 // logSnapshotEnd is the type of the placeholder that GetLog returns for the last entry of the
-// snapshot. No store accepts an entry of this type, because it is above bitcask.MaxKind.
-const logSnapshotEnd = raft.LogType(bitcask.MaxKind) + 1
+// snapshot. No store accepts an entry of this type, because it is above engine.MaxKind.
+const logSnapshotEnd = raft.LogType(engine.MaxKind) + 1
 
 // GetLog reads one entry. It returns raft.ErrLogNotFound if the log does not have the entry.
 //
@@ -86,10 +86,10 @@ func (l *LogStore) GetLog(index uint64, out *raft.Log) error {
 		return nil
 	}
 	e, err := l.store.Entry(index)
-	if errors.Is(err, bitcask.ErrNoEntry) {
+	if errors.Is(err, engine.ErrNoEntry) {
 		return l.snapshotEnd(index, out)
 	}
-	if errors.Is(err, bitcask.ErrCorrupt) && l.CanLack(index, err) {
+	if errors.Is(err, engine.ErrCorrupt) && l.CanLack(index, err) {
 		return err
 	}
 	if err != nil {
@@ -133,7 +133,7 @@ func (l *LogStore) Sync() error {
 	return nil
 }
 
-func (l *LogStore) storeBy(appendTo func([]bitcask.Entry) error, logs []*raft.Log) error {
+func (l *LogStore) storeBy(appendTo func([]engine.Entry) error, logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
 	}
@@ -150,7 +150,7 @@ func (l *LogStore) storeBy(appendTo func([]bitcask.Entry) error, logs []*raft.Lo
 	return err
 }
 
-func (l *LogStore) storeLogs(appendTo func([]bitcask.Entry) error, logs []*raft.Log) error {
+func (l *LogStore) storeLogs(appendTo func([]engine.Entry) error, logs []*raft.Log) error {
 	// If a request begins with entry 1 and the log is empty, raft does not notice that a snapshot
 	// already covers these entries.
 	if applied, _ := l.store.Applied(); logs[0].Index <= applied && l.store.FirstIndex() == 0 {
@@ -164,9 +164,9 @@ func (l *LogStore) storeLogs(appendTo func([]bitcask.Entry) error, logs []*raft.
 	}
 	l.addDigests(logs)
 	l.configs.note(logs, l.store.FirstIndex())
-	entries := make([]bitcask.Entry, len(logs))
+	entries := make([]engine.Entry, len(logs))
 	for i, log := range logs {
-		entries[i] = bitcask.Entry{Index: log.Index, Term: log.Term, Kind: bitcask.Kind(log.Type), Data: log.Data, Ext: log.Extensions}
+		entries[i] = engine.Entry{Index: log.Index, Term: log.Term, Kind: engine.Kind(log.Type), Data: log.Data, Ext: log.Extensions}
 	}
 	if err := appendTo(entries); err != nil {
 		return l.failed(fmt.Errorf("store logs %d to %d: %w", logs[0].Index, logs[len(logs)-1].Index, err))
@@ -308,7 +308,7 @@ func (l *LogStore) stopIfFatal(err error) {
 
 // isFatal reports whether the disk can no longer be trusted after err.
 func isFatal(err error) bool {
-	return errors.Is(err, bitcask.ErrPoisoned) || errors.Is(err, bitcask.ErrCorrupt)
+	return errors.Is(err, engine.ErrPoisoned) || errors.Is(err, engine.ErrCorrupt)
 }
 
 const (

@@ -58,7 +58,7 @@ func openOutgoing(logs *LogStore, meta *raft.SnapshotMeta) *outgoing {
 
 // Refresh replaces the saved snapshot, of which nothing was read yet, with merged segments and
 // hints of everything that is applied now. reason is for the receiver's log. unmerged is as in
-// bitcask.Transfer.
+// engine.Transfer.
 //
 // Refresh returns the metadata that Open has returned, and changes it: raft v1.7.3 takes the
 // receiver's next index from there. If raft used the old index, it would only send entries that

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 )
 
 // BenchmarkSnapshot takes snapshots of a large store: RAFTCASK_BENCH_BYTES of data (default 256
@@ -20,7 +20,7 @@ func BenchmarkSnapshot(b *testing.B) {
 	total, err := strconv.ParseInt(cmp.Or(os.Getenv("RAFTCASK_BENCH_BYTES"), "268435456"), 10, 64)
 	must(b, err)
 	quiet := slog.New(slog.DiscardHandler)
-	store, err := bitcask.Open(b.TempDir(), &bitcask.Options{Replicated: true, Logger: quiet})
+	store, err := engine.Open(b.TempDir(), &engine.Options{Replicated: true, Logger: quiet})
 	must(b, err)
 	defer func() { _ = store.Close() }() // the directory is removed anyway
 	logs := NewLogStore(store)
@@ -49,7 +49,7 @@ func (n *node) load(b *testing.B, total int64) (index uint64) {
 	rng := rand.NewChaCha8([32]byte{1})
 	for written := int64(0); written < total; written += 16 * size {
 		index++
-		var batch bitcask.Batch
+		var batch engine.Batch
 		batch.Reset(1, 0)
 		for i := range 16 {
 			_, _ = rng.Read(value) // never fails

@@ -14,7 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
@@ -49,7 +49,7 @@ func withLeader(t *testing.T, last uint64, test func(t *testing.T, leader *node)
 func startFollower(t *testing.T, disk vfs.FS) *follower {
 	t.Helper()
 	quiet := slog.New(slog.DiscardHandler)
-	store, err := bitcask.Open("db", &bitcask.Options{FS: disk, Replicated: true, Logger: quiet, Scrub: bitcask.ScrubPolicy{Disabled: true}})
+	store, err := engine.Open("db", &engine.Options{FS: disk, Replicated: true, Logger: quiet, Scrub: engine.ScrubPolicy{Disabled: true}})
 	must(t, err)
 	logs := NewLogStore(store)
 	f := &follower{node: &node{store, logs, New(store, quiet), NewSnapshotStore(logs)}, t: t, down: make(chan struct{})}
@@ -340,7 +340,7 @@ func TestNodeWhoseSyncFailedStopsOverASnapshot(t *testing.T) {
 		if f.install(1, leader) == nil {
 			t.Error("the snapshot was taken")
 		}
-		if !errors.Is(fatal, bitcask.ErrPoisoned) {
+		if !errors.Is(fatal, engine.ErrPoisoned) {
 			t.Errorf("the node stops with: %v", fatal)
 		}
 	})

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/data/snapshotinfo"
 )
 
@@ -22,7 +22,7 @@ import (
 // Restore adopts it. Only then does List return it. So after a crash, raft and the engine have the
 // same snapshot.
 type SnapshotStore struct {
-	store *bitcask.Store
+	store *engine.Store
 	logs  *LogStore
 
 	arriving atomic.Int64 // see ArrivingBytes
@@ -73,7 +73,7 @@ const replayBytes = 8 << 20
 // already, and it reads batchEntries of them at once. These may be large entries that the node has
 // served one at a time.
 func (s *SnapshotStore) SpareReplay(batchEntries uint64) error {
-	if s.store.Fullness() != bitcask.HasRoom {
+	if s.store.Fullness() != engine.HasRoom {
 		return nil // only a snapshot of the running node shortens the log, which makes room
 	}
 	first := max(s.store.FirstIndex(), 1)
@@ -100,7 +100,7 @@ func (s *SnapshotStore) Begin(members raft.Configuration) error {
 	return s.save(checkpoint, members, checkpoint.Index())
 }
 
-func (s *SnapshotStore) save(checkpoint *bitcask.Checkpoint, configuration raft.Configuration, configurationIndex uint64) error {
+func (s *SnapshotStore) save(checkpoint *engine.Checkpoint, configuration raft.Configuration, configurationIndex uint64) error {
 	described := s.logs.describe(checkpoint.Index(), checkpoint.Term(), configuration, configurationIndex)
 	info, err := json.Marshal(described)
 	if err != nil {
@@ -178,7 +178,7 @@ type sink struct {
 	snapshots *SnapshotStore
 	began     time.Time
 	meta      raft.SnapshotMeta
-	staging   *bitcask.Staging // nil until all has arrived
+	staging   *engine.Staging // nil until all has arrived
 }
 
 func (k *sink) ID() string { return k.meta.ID }
@@ -198,7 +198,7 @@ func (k *sink) ReadFrom(r io.Reader) (int64, error) {
 	defer k.snapshots.arriving.Store(0)
 	counted := io.TeeReader(r, counter{&k.snapshots.arriving})
 	k.staging, err = k.snapshots.store.Receive(counted, logs.checkSnapshot)
-	if errors.Is(err, bitcask.ErrPoisoned) { // but a damaged stream must not stop the node
+	if errors.Is(err, engine.ErrPoisoned) { // but a damaged stream must not stop the node
 		logs.OnFatal(err)
 	}
 	k.meta.Size = k.snapshots.arriving.Load()
@@ -236,7 +236,7 @@ type received struct {
 	snapshots *SnapshotStore
 	began     time.Time
 	meta      raft.SnapshotMeta
-	staging   *bitcask.Staging
+	staging   *engine.Staging
 	sent      *snapshotinfo.Sending // set by adopt, if the sender has told
 }
 
@@ -253,7 +253,7 @@ func (r *received) adopt() error {
 	if err != nil {
 		return fmt.Errorf("snapshot %q: %w", r.meta.ID, err)
 	}
-	err = r.snapshots.store.Adopt(r.staging, bitcask.CheckpointInfo{Name: r.meta.ID, Index: r.meta.Index, Term: r.meta.Term, Info: info})
+	err = r.snapshots.store.Adopt(r.staging, engine.CheckpointInfo{Name: r.meta.ID, Index: r.meta.Index, Term: r.meta.Term, Info: info})
 	r.snapshots.setArrived(nil)
 	return err
 }

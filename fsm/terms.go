@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/data/snapshotinfo"
 )
 
@@ -16,7 +16,7 @@ import (
 // a random extension (addDigests). So if two logs have the same first entry in a term, the same
 // leader wrote that term in both, and they have the same entries in it, as far as both go.
 
-func startWith(e *bitcask.Entry) snapshotinfo.TermStart {
+func startWith(e *engine.Entry) snapshotinfo.TermStart {
 	start := snapshotinfo.TermStart{Index: e.Index, Term: e.Term}
 	kind := raft.LogType(e.Kind)
 	if _, rest, _ := splitExtension(e.Ext); kind != raft.LogNoop || len(rest) > 0 {
@@ -65,7 +65,7 @@ func (l *LogStore) termsBehind(saved *snapshotinfo.Info, upTo uint64) (list []sn
 	if saved != nil {
 		list, next, term = slices.Clone(saved.Terms), saved.Index+1, saved.Term
 	}
-	read := func(index uint64) bitcask.Entry {
+	read := func(index uint64) engine.Entry {
 		e, readErr := l.store.Entry(index)
 		err = errors.Join(err, readErr)
 		return e

@@ -21,7 +21,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/raftcask/raftcask/bench/internal/program"
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/data/entrylog"
 	"github.com/raftcask/raftcask/internal/rig"
 )
@@ -121,7 +121,7 @@ func (b *distantBucket) fill(ctx context.Context, c *cluster, prefix string, day
 	}
 	whole, count := b.Delete(folder+name), uint64(days*objectsPerDay)
 	encoder, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest)) // the option is valid
-	var batch bitcask.Batch
+	var batch engine.Batch
 	for i := range count {
 		index, at := start+i+1, int64(millis-(count-i)*1000)
 		if i%objectsPerDay == 0 {

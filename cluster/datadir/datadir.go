@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
@@ -25,7 +25,7 @@ func Group(dir string) string { return filepath.Join(dir, groupsDir, "0000") }
 
 // Lock locks the data directory for this process, and creates it if it is missing. Call it before
 // anything else is written there: otherwise two processes that start for the first time would
-// create two identities. If another process has the directory, the error is bitcask.ErrLocked. If
+// create two identities. If another process has the directory, the error is engine.ErrLocked. If
 // the directory belongs to an engine, the error is ErrRefused.
 func Lock(dir string) (io.Closer, error) { return LockOn(vfs.OS(), dir) }
 
@@ -42,7 +42,7 @@ func LockOn(fs vfs.FS, dir string) (io.Closer, error) {
 	holder := fmt.Sprintf("process %d on host %q since %s", os.Getpid(), host, time.Now().UTC().Format(time.RFC3339Nano))
 	lock, err := fs.Lock(filepath.Join(dir, dirLock), holder)
 	if locked, ok := errors.AsType[*vfs.LockedError](err); ok {
-		return nil, fmt.Errorf("%w: %s is held by %s; stop it first; a further node needs a directory of its own", bitcask.ErrLocked, dir, locked.Holder)
+		return nil, fmt.Errorf("%w: %s is held by %s; stop it first; a further node needs a directory of its own", engine.ErrLocked, dir, locked.Holder)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("lock the data directory: %w", err)

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 )
 
 func TestDirectoryHasOneHolder(t *testing.T) {
@@ -15,7 +15,7 @@ func TestDirectoryHasOneHolder(t *testing.T) {
 	for range 2 { // another process can start when the first has ended
 		lock, err := Lock(dir)
 		must(t, err)
-		if _, err := Lock(dir); !errors.Is(err, bitcask.ErrLocked) || !strings.Contains(err.Error(), "process ") {
+		if _, err := Lock(dir); !errors.Is(err, engine.ErrLocked) || !strings.Contains(err.Error(), "process ") {
 			t.Errorf("second holder: %v", err)
 		}
 		if err := lock.Close(); err != nil {

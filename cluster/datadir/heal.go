@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/fsm"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
@@ -104,7 +104,7 @@ func FaultOf(err error) Fault {
 	if known, ok := errors.AsType[faultError](err); ok {
 		return known.fault
 	}
-	if errors.Is(err, bitcask.ErrCorrupt) && !errors.Is(err, bitcask.ErrPoisoned) {
+	if errors.Is(err, engine.ErrCorrupt) && !errors.Is(err, engine.ErrPoisoned) {
 		return Damaged
 	}
 	return ""

@@ -3,12 +3,12 @@ package datadir
 import (
 	"fmt"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // LevelOf returns the feature level in a store's data.
-func LevelOf(store *bitcask.Store) int {
+func LevelOf(store *engine.Store) int {
 	value, _ := store.Get(keyspace.Level) // a key that is absent or damaged allows nothing new
 	return keyspace.ParseLevel(value)
 }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
 	"github.com/raftcask/raftcask/cluster/votes"
 	"github.com/raftcask/raftcask/fsm"
@@ -119,7 +119,7 @@ type offline struct {
 	dir      string
 	identity *IdentityStore
 	lock     io.Closer
-	store    *bitcask.Store
+	store    *engine.Store
 	stable   *votes.Store
 	logs     *fsm.LogStore
 	fatal    error
@@ -161,7 +161,7 @@ func (c Computer) openOffline(dir string, lock func(fs vfs.FS, dir string) (io.C
 		return nil, fmt.Errorf("%w: %s has no data in %s", ErrRefused, dir, group)
 	}
 	stop := func(err error) { o.fatal = err }
-	if o.store, err = bitcask.Open(storeDir(dir), &bitcask.Options{FS: fs, Replicated: true, Logger: slog.New(slog.DiscardHandler)}); err != nil {
+	if o.store, err = engine.Open(storeDir(dir), &engine.Options{FS: fs, Replicated: true, Logger: slog.New(slog.DiscardHandler)}); err != nil {
 		return nil, fmt.Errorf("open the data: %w", err)
 	}
 	if o.stable, err = votes.OpenOn(&c.Host, filepath.Join(group, "raft.db"), saferaft.NewDiskWatch(time.Minute, stop), stop); err != nil {

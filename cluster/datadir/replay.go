@@ -5,24 +5,24 @@ import (
 	"errors"
 	"log/slog"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // RestoreAndReplay is Restore for a backup that has later log entries. After the copy it calls
 // replay, which appends and commits them.
-func RestoreAndReplay(ctx context.Context, backup, dir, nodeID string, replay func(*bitcask.Store) error) (*Recovery, error) {
+func RestoreAndReplay(ctx context.Context, backup, dir, nodeID string, replay func(*engine.Store) error) (*Recovery, error) {
 	return Computer{}.RestoreAndReplay(ctx, backup, dir, nodeID, replay)
 }
 
 // RestoreAndReplay is the function RestoreAndReplay on this computer.
-func (c Computer) RestoreAndReplay(ctx context.Context, backup, dir, nodeID string, replay func(*bitcask.Store) error) (*Recovery, error) {
+func (c Computer) RestoreAndReplay(ctx context.Context, backup, dir, nodeID string, replay func(*engine.Store) error) (*Recovery, error) {
 	return c.restore(dir, nodeID, func(fs vfs.FS, to string) error {
-		options := &bitcask.Options{FS: fs, Replicated: true, Logger: slog.New(slog.DiscardHandler)}
-		if _, err := bitcask.Restore(ctx, backup, to, options); err != nil {
+		options := &engine.Options{FS: fs, Replicated: true, Logger: slog.New(slog.DiscardHandler)}
+		if _, err := engine.Restore(ctx, backup, to, options); err != nil {
 			return err
 		}
-		store, err := bitcask.Open(to, options)
+		store, err := engine.Open(to, options)
 		if err != nil {
 			return err
 		}

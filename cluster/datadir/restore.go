@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
 	"github.com/raftcask/raftcask/fsm"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
@@ -21,8 +21,8 @@ import (
 
 // Restore makes dir the data directory of the only member of a new cluster. The directory must be
 // missing or empty. Restore copies the contents of backup into it as a snapshot, and verifies every
-// checksum. The parameter backup is the result of bitcask.Store.Backup, or a store, for example
-// from bitcask.Salvage. nodeID is the node's id; if it is empty, one is generated. After an error,
+// checksum. The parameter backup is the result of engine.Store.Backup, or a store, for example
+// from engine.Salvage. nodeID is the node's id; if it is empty, one is generated. After an error,
 // dir is empty or missing again. If the process is killed, no node starts from the unfinished
 // directory, and the next Restore begins anew there.
 //
@@ -45,7 +45,7 @@ func RestoreArchive(ctx context.Context, archive io.Reader, dir, nodeID string) 
 // RestoreArchive is the function RestoreArchive on this computer.
 func (c Computer) RestoreArchive(ctx context.Context, archive io.Reader, dir, nodeID string) (*Recovery, error) {
 	return c.restore(dir, nodeID, func(fs vfs.FS, to string) error {
-		_, err := bitcask.RestoreArchive(ctx, archive, to, &bitcask.Options{FS: fs})
+		_, err := engine.RestoreArchive(ctx, archive, to, &engine.Options{FS: fs})
 		return err
 	})
 }
@@ -203,12 +203,12 @@ func (o *offline) finishRestore(group string) (*Recovery, error) {
 // copyStore copies a backup, or a store. It refuses a store whose last entries are not known to be
 // committed: clients may have got an OK for them, and the copy would lack them.
 func copyStore(ctx context.Context, fs vfs.FS, from, to string) error {
-	options := &bitcask.Options{FS: fs, Logger: slog.New(slog.DiscardHandler)}
-	_, err := bitcask.Restore(ctx, from, to, options)
-	if !errors.Is(err, bitcask.ErrNoBackup) {
+	options := &engine.Options{FS: fs, Logger: slog.New(slog.DiscardHandler)}
+	_, err := engine.Restore(ctx, from, to, options)
+	if !errors.Is(err, engine.ErrNoBackup) {
 		return err
 	}
-	s, err := bitcask.OpenReadOnly(from, options)
+	s, err := engine.OpenReadOnly(from, options)
 	if err != nil {
 		return err
 	}
@@ -223,7 +223,7 @@ func copyStore(ctx context.Context, fs vfs.FS, from, to string) error {
 	return errors.Join(err, s.Close())
 }
 
-func copyApplied(ctx context.Context, s *bitcask.Store, to string) error {
+func copyApplied(ctx context.Context, s *engine.Store, to string) error {
 	c, err := s.Checkpoint()
 	if err != nil {
 		return err
@@ -261,7 +261,7 @@ func (o *offline) beginWithSnapshot() error {
 }
 
 // commit adds an entry after the last applied one, in the same term.
-func (o *offline) commit(batch *bitcask.Batch) error {
+func (o *offline) commit(batch *engine.Batch) error {
 	index, term := o.store.Applied()
 	if err := o.logs.StoreLog(&raft.Log{Index: index + 1, Term: term, Type: raft.LogCommand, Data: batch.Bytes()}); err != nil {
 		return err

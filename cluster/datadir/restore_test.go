@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/host"
@@ -106,19 +106,19 @@ func TestRestoreThatFailsLeavesNothing(t *testing.T) {
 // was left. Before this was fixed, the new cluster lacked that write, and nobody was told.
 func TestRestoreLeavesNoAcknowledgedWriteOut(t *testing.T) {
 	store, saved := t.TempDir(), filepath.Join(t.TempDir(), "saved")
-	s, err := bitcask.Open(store, &bitcask.Options{Replicated: true})
+	s, err := engine.Open(store, &engine.Options{Replicated: true})
 	must(t, err)
 	for i := range uint64(2) {
-		var b bitcask.Batch
+		var b engine.Batch
 		b.Reset(3, 0)
-		err := errors.Join(b.Put(fmt.Append(nil, "k", i), []byte("v"), 0), s.Append([]bitcask.Entry{{Index: i + 1, Term: 3, Data: b.Detach()}}))
+		err := errors.Join(b.Put(fmt.Append(nil, "k", i), []byte("v"), 0), s.Append([]engine.Entry{{Index: i + 1, Term: 3, Data: b.Detach()}}))
 		must(t, err)
 	}
 	must(t, errors.Join(s.Commit(1), s.Close()))
 	if _, err := Restore(t.Context(), store, t.TempDir(), "r1"); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "cask salvage") {
 		t.Errorf("a store with an entry that may have been acknowledged: %v", err)
 	}
-	if _, err := bitcask.Salvage(t.Context(), store, saved, nil); err != nil {
+	if _, err := engine.Salvage(t.Context(), store, saved, nil); err != nil {
 		t.Fatal(err)
 	}
 	if r, err := Restore(t.Context(), saved, t.TempDir(), "r1"); err != nil || r.Keys != 2 {
@@ -212,10 +212,10 @@ func TestRunningRestoreIsNotCalledInterrupted(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "r1")
 	breakPipe := stalledRestore(t, dir)
 	defer breakPipe()
-	if _, err := Lock(dir); !errors.Is(err, bitcask.ErrLocked) {
+	if _, err := Lock(dir); !errors.Is(err, engine.ErrLocked) {
 		t.Errorf("a node that starts gets %v", err)
 	}
-	if _, err := Restore(t.Context(), clustertest.Backup(t, true), dir, "r1"); !errors.Is(err, bitcask.ErrLocked) {
+	if _, err := Restore(t.Context(), clustertest.Backup(t, true), dir, "r1"); !errors.Is(err, engine.ErrLocked) {
 		t.Errorf("a second restore gets %v", err)
 	}
 }

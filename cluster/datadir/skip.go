@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/internal/skip"
 )
 
@@ -23,7 +23,7 @@ func (o *offline) skipIndexes() error {
 		if logsTime {
 			millis = plan.Millis
 		}
-		var batch *bitcask.Batch
+		var batch *engine.Batch
 		if batch, err = plan.Batch(term, millis); err == nil {
 			err = o.commit(batch)
 		}

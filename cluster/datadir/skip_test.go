@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
@@ -34,7 +34,7 @@ func TestRestoreAfterARepeatedRecoverHasHigherRevisions(t *testing.T) {
 			time.Sleep(pause)
 			mustRise(Recover(dir))
 		}
-		changeOffline(t, dir, func(*bitcask.Batch) {}) // as the first entry of a leader, which has no time
+		changeOffline(t, dir, func(*engine.Batch) {}) // as the first entry of a leader, which has no time
 		for _, from := range []string{storeDir(dir), backup} {
 			time.Sleep(time.Second)
 			mustRise(Restore(t.Context(), from, t.TempDir(), "n1"))
@@ -48,13 +48,13 @@ func TestRecoverExpiresNoKeyOfAClusterWhoseClockWasCorrected(t *testing.T) {
 		dir := t.TempDir()
 		_, err := Restore(t.Context(), clustertest.Backup(t, true), dir, "n1")
 		must(t, err)
-		changeOffline(t, dir, func(b *bitcask.Batch) {
+		changeOffline(t, dir, func(b *engine.Batch) {
 			must(t, b.Put(keyspace.Clock, fmt.Append(nil, time.Hour.Milliseconds()), 0))
 		})
 		time.Sleep(time.Hour + time.Second)
 		_, err = Recover(dir)
 		must(t, err)
-		store, err := bitcask.OpenReadOnly(storeDir(dir), nil)
+		store, err := engine.OpenReadOnly(storeDir(dir), nil)
 		must(t, err)
 		if aged := time.UnixMilli(store.LoggedTime()).Sub(backupTime); aged != time.Second {
 			t.Errorf("the keys have aged by %s", aged)
@@ -64,10 +64,10 @@ func TestRecoverExpiresNoKeyOfAClusterWhoseClockWasCorrected(t *testing.T) {
 }
 
 // changeOffline commits an entry without a time.
-func changeOffline(t *testing.T, dir string, fill func(*bitcask.Batch)) {
+func changeOffline(t *testing.T, dir string, fill func(*engine.Batch)) {
 	o, err := Computer{}.openOffline(dir, LockOn)
 	must(t, err)
-	var batch bitcask.Batch
+	var batch engine.Batch
 	batch.Reset(0, 0)
 	fill(&batch)
 	must(t, errors.Join(o.commit(&batch), o.close()))

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/votes"
 	"github.com/raftcask/raftcask/fsm"
 )
@@ -65,7 +65,7 @@ func (st *startState) fault() Fault {
 }
 
 // CheckStart checks a group's files before raft starts, and reports whether they have any data.
-func CheckStart(identity *IdentityStore, store *bitcask.Store, stable *votes.Store, logs *fsm.LogStore) (hasData bool, err error) {
+func CheckStart(identity *IdentityStore, store *engine.Store, stable *votes.Store, logs *fsm.LogStore) (hasData bool, err error) {
 	st, err := readStartState(store, stable, logs)
 	if err != nil {
 		return false, err
@@ -74,7 +74,7 @@ func CheckStart(identity *IdentityStore, store *bitcask.Store, stable *votes.Sto
 	return st.hasData(), st.check()
 }
 
-func readStartState(store *bitcask.Store, stable *votes.Store, logs *fsm.LogStore) (*startState, error) {
+func readStartState(store *engine.Store, stable *votes.Store, logs *fsm.LogStore) (*startState, error) {
 	st := &startState{first: store.FirstIndex(), last: store.LastIndex()}
 	st.applied, st.appliedTerm = store.Applied()
 	st.term = stable.Term()
@@ -124,7 +124,7 @@ const noteStore = "Store"
 
 // ClaimLog records which store has the log that belongs to the term and the vote, and refuses any
 // other store. Another node's log may lack entries that this node has acknowledged.
-func ClaimLog(s *votes.Store, dir string, store *bitcask.Store) error {
+func ClaimLog(s *votes.Store, dir string, store *engine.Store) error {
 	own, err := s.NoteOnce(noteStore, store.ID())
 	if err == nil && own != store.ID() {
 		err = fmt.Errorf("%w: the log in %s is not this node's own, and writes that only this node has acknowledged would be lost; "+

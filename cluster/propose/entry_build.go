@@ -3,7 +3,7 @@ package propose
 import (
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 )
 
 // An operation must see the effects of all operations before it, but waiting until those are
@@ -21,7 +21,7 @@ type builder struct {
 	overlay *overlay
 	// memory belongs to the same epoch as the overlay.
 	memory memoryAccount
-	batch  bitcask.Batch
+	batch  engine.Batch
 	// waiting has the requests that were taken from the queue, and are not completely evaluated.
 	waiting waiting
 	order   order

@@ -9,11 +9,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 )
 
 // mustEncode is encode for the effects of a Tx, which has checked them.
-func mustEncode(b *bitcask.Batch, e *entry, term uint64, now int64) []byte {
+func mustEncode(b *engine.Batch, e *entry, term uint64, now int64) []byte {
 	data, err := encode(b, e, term, now)
 	if err != nil {
 		panic(fmt.Sprintf("propose: an effect that was checked cannot be encoded: %v", err))
@@ -22,7 +22,7 @@ func mustEncode(b *bitcask.Batch, e *entry, term uint64, now int64) []byte {
 }
 
 // encode returns the entry's payload. raft keeps the payload, so b must not reuse its memory.
-func encode(b *bitcask.Batch, e *entry, term uint64, now int64) ([]byte, error) {
+func encode(b *engine.Batch, e *entry, term uint64, now int64) ([]byte, error) {
 	b.Reset(term, now)
 	b.Grow(e.size) // growing step by step would leave four times the entry's size as garbage
 	if e.clears {

@@ -6,14 +6,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/receipt"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
-type confirmingStore struct{ *bitcask.Store }
+type confirmingStore struct{ *engine.Store }
 
 func (confirmingStore) ConfirmTerm(uint64) bool { return true }
 
@@ -36,11 +36,11 @@ func TestReadBesideAWriteThatFindsNoRoomGoesToTheNextLeader(t *testing.T) {
 	queued(t, p, 2)
 	p.Resume()
 	r.awaitEntry()
-	r.release(bitcask.ErrNoSpace)
-	if err := <-write; !errors.Is(err, bitcask.ErrNoSpace) {
+	r.release(engine.ErrNoSpace)
+	if err := <-write; !errors.Is(err, engine.ErrNoSpace) {
 		t.Errorf("the write got %v", err)
 	}
-	if err := <-read; !errors.Is(err, ErrNotLeader) || errors.Is(err, bitcask.ErrNoSpace) {
+	if err := <-read; !errors.Is(err, ErrNotLeader) || errors.Is(err, engine.ErrNoSpace) {
 		t.Errorf("the read got %v", err)
 	}
 }
@@ -70,7 +70,7 @@ func TestExpiredReceiptRefusesNoReadOnFullDisks(t *testing.T) {
 		{"KEYS after a client's key has expired", 2500, scan, true},
 	} {
 		request := newRequest(1, 0, time.Time{}, func(tx *Tx, _ int) { c.read(tx); tx.noteRead() })
-		request.evaluate(&Tx{store: confirmingStore{r.store}, overlay: newOverlay(1), entry: new(entry), now: now + c.afterMs, disks: diskSpace{fullness: bitcask.Full}}, 1<<20)
+		request.evaluate(&Tx{store: confirmingStore{r.store}, overlay: newOverlay(1), entry: new(entry), now: now + c.afterMs, disks: diskSpace{fullness: engine.Full}}, 1<<20)
 		if refused := request.errs != nil; refused != c.refused {
 			t.Errorf("%s: errors %v, want a refusal: %t", c.name, request.errs, c.refused)
 		}
@@ -79,12 +79,12 @@ func TestExpiredReceiptRefusesNoReadOnFullDisks(t *testing.T) {
 
 // votingStore lets a test answer each confirmation.
 type votingStore struct {
-	*bitcask.Store
-	fullness bitcask.Fullness
+	*engine.Store
+	fullness engine.Fullness
 	asked    chan chan bool
 }
 
-func (s votingStore) Fullness() bitcask.Fullness { return s.fullness }
+func (s votingStore) Fullness() engine.Fullness { return s.fullness }
 
 func (s votingStore) ConfirmTerm(uint64) bool {
 	answer := make(chan bool)
@@ -92,7 +92,7 @@ func (s votingStore) ConfirmTerm(uint64) bool {
 	return <-answer
 }
 
-func votingProposer(t *testing.T, fullness bitcask.Fullness) (*Proposer, *fakeRaft, <-chan chan bool) {
+func votingProposer(t *testing.T, fullness engine.Fullness) (*Proposer, *fakeRaft, <-chan chan bool) {
 	other, r := testProposer(t, func(o *Options) { o.Gap = func() time.Duration { return time.Millisecond } })
 	store := votingStore{r.store, fullness, make(chan chan bool)}
 	p := New(r, store, other.opts)
@@ -139,7 +139,7 @@ func TestConfirmedReadShowsNoWriteThatIsThenLost(t *testing.T) {
 		majority := <-asked
 		majority <- true
 		wantNoAnswerYet(t, read)
-		r.release(bitcask.ErrNoSpace)
+		r.release(engine.ErrNoSpace)
 		if err := <-read; !errors.Is(err, ErrNotLeader) {
 			t.Errorf("the read got %v", err)
 		}
@@ -148,7 +148,7 @@ func TestConfirmedReadShowsNoWriteThatIsThenLost(t *testing.T) {
 
 func TestPipelineOfReadsOnFullDisksWaitsForEachConfirmation(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
-		p, _, asked := votingProposer(t, bitcask.Full)
+		p, _, asked := votingProposer(t, engine.Full)
 		reads := doN(p, 2, func(tx *Tx, _ int) {
 			tx.noteRead()
 			tx.entry.closed = true

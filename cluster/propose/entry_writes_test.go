@@ -5,15 +5,15 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // changesOf returns the records of an entry's data as words.
 func changesOf(t *testing.T, data []byte) (words []string) {
 	t.Helper()
-	term, _ := bitcask.BatchTerm(data)
-	_, _, err := (&bitcask.Entry{Term: term, Kind: bitcask.KindData, Data: data}).Changes(func(c bitcask.Change) {
+	term, _ := engine.BatchTerm(data)
+	_, _, err := (&engine.Entry{Term: term, Kind: engine.KindData, Data: data}).Changes(func(c engine.Change) {
 		key := strings.TrimPrefix(string(c.Key), keyspace.Prefix)
 		switch {
 		case c.Cleared:

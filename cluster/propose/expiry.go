@@ -18,7 +18,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
@@ -62,7 +62,7 @@ func (p *Proposer) findExpired(cursor uint64) (found [][]byte, next uint64) {
 	if found, err := p.store.ExpiredKeys(now, sweepStep+p.countHeld()); err == nil {
 		return found, cursor
 	}
-	next = p.store.ScanKeys(cursor, sweepStep, func(key []byte, it bitcask.Item) {
+	next = p.store.ScanKeys(cursor, sweepStep, func(key []byte, it engine.Item) {
 		if it.Expired(now) {
 			found = append(found, bytes.Clone(key))
 		}

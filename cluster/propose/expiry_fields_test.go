@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
@@ -27,7 +27,7 @@ func timedHash(t *testing.T, p *Proposer, key string, n int) {
 	mustSend(t, p, expire...)
 }
 
-func sweepUntilNoFieldTimer(t *testing.T, p *Proposer, store *bitcask.Store) {
+func sweepUntilNoFieldTimer(t *testing.T, p *Proposer, store *engine.Store) {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())
 	var sweeper sync.WaitGroup
@@ -110,12 +110,12 @@ func TestTimerOfFieldsGoesWithItsHash(t *testing.T) {
 }
 
 func TestFullClusterWithFunctionsCanBeEmptied(t *testing.T) {
-	p, r, engine := testProposerOnFullDisk(t)
+	p, r, full := testProposerOnFullDisk(t)
 	mustAll(t, do(p, put(string(keyspace.Level), "3")), do(p, put(string(keyspace.Libraries), "catalog")), do(p, put("k", "v")))
 	for i := range 20 {
 		mustAll(t, do(p, put(fmt.Sprint(keyspace.CodePrefix, i), "code")))
 	}
-	engine.fullness.Store(int32(bitcask.Full))
+	full.fullness.Store(int32(engine.Full))
 	mustSend(t, p, "FLUSHALL")
 	_, key := r.get("k")
 	if _, code := r.get(keyspace.CodePrefix + "7"); key || !code {

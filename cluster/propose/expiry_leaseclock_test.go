@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
@@ -38,8 +38,8 @@ func (r *fakeRaft) lastChange(key string) (last int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i, data := range r.entries {
-		e := bitcask.Entry{Term: r.term, Data: data}
-		_, _, err := e.Changes(func(c bitcask.Change) {
+		e := engine.Entry{Term: r.term, Data: data}
+		_, _, err := e.Changes(func(c engine.Change) {
 			if string(c.Key) == key {
 				last = i + 1
 			}

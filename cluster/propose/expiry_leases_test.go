@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/rig/seedtest"
@@ -61,7 +61,7 @@ func (l leaseLeader) wantOnly(keys ...string) {
 	l.t.Helper()
 	var got []string
 	for cursor, first := uint64(0), true; first || cursor != 0; first = false {
-		cursor = l.raft.store.ScanKeys(cursor, 100, func(key []byte, _ bitcask.Item) {
+		cursor = l.raft.store.ScanKeys(cursor, 100, func(key []byte, _ engine.Item) {
 			if !keyspace.IsSetting(key) {
 				got = append(got, string(key))
 			}

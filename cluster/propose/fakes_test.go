@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/fsm"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
@@ -19,7 +19,7 @@ import (
 // cluster would. A test can make it hold back, refuse or lose them.
 type fakeRaft struct {
 	t     testing.TB
-	store *bitcask.Store
+	store *engine.Store
 	term  uint64 // the current term; an entry of another term has no effect
 	// noteCommitted is Proposer.NoteCommitted.
 	noteCommitted func([]*raft.Log)
@@ -48,7 +48,7 @@ func (f *fakeFuture) Index() uint64 { return f.index }
 
 func newFakeRaft(t testing.TB, now func() time.Time) *fakeRaft {
 	t.Helper()
-	store, err := bitcask.Open("cask", &bitcask.Options{Replicated: true, Ordered: true, FS: simdisk.NewMem(), Logger: clustertest.Quiet(), Now: now, SegmentBytes: 64 << 20})
+	store, err := engine.Open("cask", &engine.Options{Replicated: true, Ordered: true, FS: simdisk.NewMem(), Logger: clustertest.Quiet(), Now: now, SegmentBytes: 64 << 20})
 	must(t, err)
 	t.Cleanup(func() { _ = store.Close() })
 	return &fakeRaft{t: t, store: store, term: 1, noteCommitted: func([]*raft.Log) {}, arrived: make(chan struct{}, 1000)}
@@ -84,14 +84,14 @@ func (r *fakeRaft) applyLocked(f *fakeFuture) {
 func (r *fakeRaft) showLocked(f *fakeFuture) {
 	r.index++
 	f.index = r.index
-	if err := r.store.Append([]bitcask.Entry{{Index: r.index, Term: r.term, Data: f.data}}); err != nil {
+	if err := r.store.Append([]engine.Entry{{Index: r.index, Term: r.term, Data: f.data}}); err != nil {
 		r.t.Errorf("append: %v", err)
 	}
 	r.noteCommitted([]*raft.Log{{Index: r.index, Data: f.data}})
 	if err := r.store.Commit(r.index); err != nil {
 		r.t.Errorf("commit: %v", err)
 	}
-	if term, _ := bitcask.BatchTerm(f.data); term != r.term {
+	if term, _ := engine.BatchTerm(f.data); term != r.term {
 		f.response = fsm.ErrStaleTerm
 	}
 }
@@ -99,7 +99,7 @@ func (r *fakeRaft) showLocked(f *fakeFuture) {
 // applyNow applies an entry that no proposer has built.
 func (r *fakeRaft) applyNow(e *entry) {
 	r.t.Helper()
-	data, err := encode(new(bitcask.Batch), e, r.term, 0)
+	data, err := encode(new(engine.Batch), e, r.term, 0)
 	must(r.t, err)
 	r.Apply(data, 0)
 }
@@ -175,7 +175,7 @@ func (r *fakeRaft) awaitEntry() {
 func (r *fakeRaft) get(key string) (string, bool) {
 	r.t.Helper()
 	value, _, err := r.store.Read([]byte(key), math.MaxInt)
-	if errors.Is(err, bitcask.ErrNotFound) {
+	if errors.Is(err, engine.ErrNotFound) {
 		return "", false
 	}
 	must(r.t, err)

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/command"
 )
 
@@ -30,7 +30,7 @@ func TestWatchNoticesEveryWrite(t *testing.T) {
 	}
 	otherLeader := func(t *testing.T, p *Proposer) {
 		p.SetTerm(0)
-		var batch bitcask.Batch
+		var batch engine.Batch
 		data, err := encode(&batch, &entry{effects: []effect{{key: "other", value: []byte("v")}}}, 1, 0)
 		must(t, err)
 		must(t, p.raft.Apply(data, 0).Error())

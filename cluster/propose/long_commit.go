@@ -13,7 +13,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 )
 
 // longestStandstill is how long the last entry of a long command may hold up other writes before
@@ -24,7 +24,7 @@ const longestStandstill = time.Minute
 func (p *Proposer) commitLong(l *long) error {
 	l.entry.largeSince = time.Now()
 	l.entry.noteWriters()
-	l.data = mustEncode(new(bitcask.Batch), l.entry, l.term, l.now)
+	l.data = mustEncode(new(engine.Batch), l.entry, l.term, l.now)
 	p.mu.Lock()
 	p.long.finishing = l
 	p.long.stillFrom = time.Now()

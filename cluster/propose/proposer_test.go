@@ -14,7 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/rig/seedtest"
@@ -168,44 +168,44 @@ func TestReplyWaitsForTheCommitAlsoWithoutEffects(t *testing.T) {
 
 // fullEngine is an engine whose disk is as full as the test wants.
 type fullEngine struct {
-	*bitcask.Store
+	*engine.Store
 	fullness atomic.Int32
 }
 
-func (e *fullEngine) Fullness() bitcask.Fullness { return bitcask.Fullness(e.fullness.Load()) }
+func (e *fullEngine) Fullness() engine.Fullness { return engine.Fullness(e.fullness.Load()) }
 
 func testProposerOnFullDisk(t *testing.T) (*Proposer, *fakeRaft, *fullEngine) {
 	t.Helper()
 	other, r := testProposer(t, nil)
-	engine := &fullEngine{Store: r.store}
-	p := New(r, engine, other.opts)
+	full := &fullEngine{Store: r.store}
+	p := New(r, full, other.opts)
 	p.Start()
 	t.Cleanup(func() { p.Shutdown(5 * time.Second) })
 	p.SetTerm(1)
-	return p, r, engine
+	return p, r, full
 }
 
 // TestFullDiskTakesDeletesUntilOnlyElectionsHaveRoom: refused writes must not reach raft.
 func TestFullDiskTakesDeletesUntilOnlyElectionsHaveRoom(t *testing.T) {
-	p, r, engine := testProposerOnFullDisk(t)
+	p, r, full := testProposerOnFullDisk(t)
 	if err := <-do(p, put("k", "v")); err != nil {
 		t.Fatal(err)
 	}
 	remove := func(tx *Tx, _ int) { _ = tx.Delete([]byte("k")) }
 	for _, step := range []struct {
-		fullness bitcask.Fullness
+		fullness engine.Fullness
 		eval     func(*Tx, int)
 		taken    bool
 	}{
-		{bitcask.Full, remove, false}, {bitcask.RoomForDeletes, put("k", "w"), false}, {bitcask.RoomForDeletes, remove, true},
+		{engine.Full, remove, false}, {engine.RoomForDeletes, put("k", "w"), false}, {engine.RoomForDeletes, remove, true},
 	} {
-		engine.fullness.Store(int32(step.fullness))
+		full.fullness.Store(int32(step.fullness))
 		before := r.count()
 		err := <-do(p, step.eval)
 		if entries := r.count() - before; (err == nil) != step.taken || (entries > 0) != step.taken {
 			t.Errorf("on a disk with fullness %d: %v, and %d entries", step.fullness, err, entries)
 		}
-		if !step.taken && (!errors.Is(err, bitcask.ErrNoSpace) || !Definite(err)) {
+		if !step.taken && (!errors.Is(err, engine.ErrNoSpace) || !Definite(err)) {
 			t.Errorf("refused with %v", err)
 		}
 	}
@@ -217,16 +217,16 @@ func TestFullDiskTakesDeletesUntilOnlyElectionsHaveRoom(t *testing.T) {
 // TestFullClusterWithUsersCanBeEmptied: FLUSHALL writes the users back, and was refused because of
 // that. It is also taken when deletes have used up their room, but only if it frees something.
 func TestFullClusterWithUsersCanBeEmptied(t *testing.T) {
-	for _, fullness := range []bitcask.Fullness{bitcask.RoomForDeletes, bitcask.Full} {
-		p, r, engine := testProposerOnFullDisk(t)
+	for _, fullness := range []engine.Fullness{engine.RoomForDeletes, engine.Full} {
+		p, r, full := testProposerOnFullDisk(t)
 		mustAll(t, do(p, put(string(command.UsersKey), "users")), do(p, put("i", "v")), do(p, put("j", "v")), do(p, put("k", "v")))
-		engine.fullness.Store(int32(fullness))
+		full.fullness.Store(int32(fullness))
 		flush := func(tx *Tx, _ int) { calls("FLUSHALL")[0].Run(tx, nil) }
 		mustAll(t, do(p, flush))
 		if _, found := r.get("k"); found {
 			t.Error("the key is still there")
 		}
-		if err := <-do(p, flush); fullness == bitcask.Full && err == nil {
+		if err := <-do(p, flush); fullness == engine.Full && err == nil {
 			t.Error("FLUSHALL of an empty store takes the room for elections")
 		}
 	}
@@ -254,8 +254,8 @@ func TestOutcomeOfEntriesInFlight(t *testing.T) {
 		{errors.New("anything else"), ErrUnknown},
 		{raft.ErrNotLeader, ErrNotLeader},
 		{raft.ErrEnqueueTimeout, ErrNotApplied},
-		{fmt.Errorf("store: %w", bitcask.ErrNoSpace), ErrNotApplied},
-		{fmt.Errorf("store: %w: %w", bitcask.ErrIncomplete, bitcask.ErrNoSpace), ErrUnknown},
+		{fmt.Errorf("store: %w", engine.ErrNoSpace), ErrNotApplied},
+		{fmt.Errorf("store: %w: %w", engine.ErrIncomplete, engine.ErrNoSpace), ErrUnknown},
 	} {
 		t.Run(c.raft.Error(), func(t *testing.T) {
 			p, r := testProposer(t, nil)

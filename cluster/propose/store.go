@@ -3,25 +3,25 @@ package propose
 import (
 	"errors"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
-// Engine is the least that transactions need of a bitcask.Store. Releases have promised its method
+// Engine is the least that transactions need of an engine.Store. Releases have promised its method
 // set, so new methods go to WholeEngine.
 type Engine interface {
-	At(keys [][]byte) (*bitcask.Moment, error)
-	Lookup(key []byte) (bitcask.Item, bool)
-	Read(key []byte, maxBytes int) ([]byte, bitcask.Item, error)
+	At(keys [][]byte) (*engine.Moment, error)
+	Lookup(key []byte) (engine.Item, bool)
+	Read(key []byte, maxBytes int) ([]byte, engine.Item, error)
 	Len() int
-	ScanKeys(cursor uint64, count int, fn func(key []byte, it bitcask.Item)) (next uint64)
+	ScanKeys(cursor uint64, count int, fn func(key []byte, it engine.Item)) (next uint64)
 	Now() int64
 	LoggedTime() int64
 	Applied() (index, term uint64)
-	Fullness() bitcask.Fullness
+	Fullness() engine.Fullness
 }
 
-// WholeEngine is all that transactions use of a bitcask.Store. It is not meant for other programs,
+// WholeEngine is all that transactions use of an engine.Store. It is not meant for other programs,
 // and will get more methods.
 type WholeEngine interface {
 	Engine
@@ -29,12 +29,12 @@ type WholeEngine interface {
 	// ExpiredTimers returns errors.ErrUnsupported if the engine does not keep timers apart.
 	ExpiredTimers(now int64, limit int) ([][]byte, error)
 	// Pin returns nil if the engine cannot hold a read snapshot.
-	Pin() *bitcask.Pin
+	Pin() *engine.Pin
 	Census() keyspace.Census
-	CountKeys() bitcask.KeyCount
+	CountKeys() engine.KeyCount
 }
 
-var _ WholeEngine = (*bitcask.Store)(nil)
+var _ WholeEngine = (*engine.Store)(nil)
 
 // DamageWatcher is an Engine that wants to know of the damage that transactions meet.
 type DamageWatcher interface {
@@ -44,7 +44,7 @@ type DamageWatcher interface {
 
 // leftToOthers reports whether an error of a read is damage that another node will not have.
 func leftToOthers(store WholeEngine, err error) bool {
-	if err == nil || !errors.Is(err, bitcask.ErrCorrupt) {
+	if err == nil || !errors.Is(err, engine.ErrCorrupt) {
 		return false
 	}
 	watcher, ok := store.(DamageWatcher)
@@ -54,7 +54,7 @@ func leftToOthers(store WholeEngine, err error) bool {
 // ordered is an Engine that can have its keys in order.
 type ordered interface {
 	InOrder() bool
-	Walk(from []byte, visit func(key []byte, it bitcask.Item) bitcask.Step) (*bitcask.Moment, error)
+	Walk(from []byte, visit func(key []byte, it engine.Item) engine.Step) (*engine.Moment, error)
 	ExpiredKeys(now int64, limit int) ([][]byte, error)
 }
 
@@ -64,11 +64,11 @@ type timed interface {
 }
 
 // whole returns the engine with all methods. Only that of another program lacks some.
-func whole(engine Engine) WholeEngine {
-	if w, ok := engine.(WholeEngine); ok {
+func whole(store Engine) WholeEngine {
+	if w, ok := store.(WholeEngine); ok {
 		return w
 	}
-	return partialEngine{engine}
+	return partialEngine{store}
 }
 
 // partialEngine adapts an Engine of another program. Each method uses the engine's method of that
@@ -76,55 +76,55 @@ func whole(engine Engine) WholeEngine {
 type partialEngine struct{ Engine }
 
 func (p partialEngine) InOrder() bool {
-	engine, ok := p.Engine.(ordered)
-	return ok && engine.InOrder()
+	store, ok := p.Engine.(ordered)
+	return ok && store.InOrder()
 }
 
-func (p partialEngine) Walk(from []byte, visit func(key []byte, it bitcask.Item) bitcask.Step) (*bitcask.Moment, error) {
-	if engine, ok := p.Engine.(ordered); ok {
-		return engine.Walk(from, visit)
+func (p partialEngine) Walk(from []byte, visit func(key []byte, it engine.Item) engine.Step) (*engine.Moment, error) {
+	if store, ok := p.Engine.(ordered); ok {
+		return store.Walk(from, visit)
 	}
-	return nil, bitcask.ErrUnordered
+	return nil, engine.ErrUnordered
 }
 
 // ExpiredKeys needs ExpiredTimers too, because a store leaves the timers out. Without that method,
 // the sweep looks at all keys.
 func (p partialEngine) ExpiredKeys(now int64, limit int) ([][]byte, error) {
 	_, hasTimers := p.Engine.(timed)
-	if engine, ok := p.Engine.(ordered); ok && hasTimers {
-		return engine.ExpiredKeys(now, limit)
+	if store, ok := p.Engine.(ordered); ok && hasTimers {
+		return store.ExpiredKeys(now, limit)
 	}
-	return nil, bitcask.ErrUnordered
+	return nil, engine.ErrUnordered
 }
 
 func (p partialEngine) ExpiredTimers(now int64, limit int) ([][]byte, error) {
-	if engine, ok := p.Engine.(timed); ok {
-		return engine.ExpiredTimers(now, limit)
+	if store, ok := p.Engine.(timed); ok {
+		return store.ExpiredTimers(now, limit)
 	}
 	return nil, errors.ErrUnsupported
 }
 
-func (p partialEngine) Pin() *bitcask.Pin {
-	if engine, ok := p.Engine.(interface{ Pin() *bitcask.Pin }); ok {
-		return engine.Pin()
+func (p partialEngine) Pin() *engine.Pin {
+	if store, ok := p.Engine.(interface{ Pin() *engine.Pin }); ok {
+		return store.Pin()
 	}
 	return nil
 }
 
 func (p partialEngine) Census() (c keyspace.Census) {
-	if engine, ok := p.Engine.(interface{ Census() keyspace.Census }); ok {
-		return engine.Census()
+	if store, ok := p.Engine.(interface{ Census() keyspace.Census }); ok {
+		return store.Census()
 	}
 	c.Databases[0].Keys = p.CountKeys().Visible
 	return c
 }
 
 // CountKeys assumes that an engine without this method has no hidden keys but the settings.
-func (p partialEngine) CountKeys() bitcask.KeyCount {
-	if engine, ok := p.Engine.(interface{ CountKeys() bitcask.KeyCount }); ok {
-		return engine.CountKeys()
+func (p partialEngine) CountKeys() engine.KeyCount {
+	if store, ok := p.Engine.(interface{ CountKeys() engine.KeyCount }); ok {
+		return store.CountKeys()
 	}
-	c := bitcask.KeyCount{Visible: p.Len()}
+	c := engine.KeyCount{Visible: p.Len()}
 	for _, key := range keyspace.Settings {
 		if _, stored := p.Lookup(key); stored {
 			c.Visible--

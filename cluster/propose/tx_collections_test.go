@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
@@ -51,14 +51,14 @@ func pushJobs(t *testing.T, p *Proposer, key string, n int) {
 	mustSend(t, p, append([]string{"RPUSH", key}, slices.Repeat([]string{strings.Repeat("j", 600)}, n)...)...)
 }
 
-func wantSoundTrees(t *testing.T, store *bitcask.Store) {
+func wantSoundTrees(t *testing.T, store *engine.Store) {
 	t.Helper()
 	if problems, err := store.CheckCollections(); err != nil || len(problems) > 0 {
 		t.Fatal(err, problems)
 	}
 }
 
-func collectAll(t *testing.T, p *Proposer, store *bitcask.Store) {
+func collectAll(t *testing.T, p *Proposer, store *engine.Store) {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())
 	var collector sync.WaitGroup
@@ -154,9 +154,9 @@ func oneHeadReachesEachNode(t *testing.T, propose func(*Proposer, int, func(*Tx,
 }
 
 func TestQueueCanBeDrainedOnAFullDisk(t *testing.T) {
-	p, r, engine := testProposerOnFullDisk(t)
+	p, r, full := testProposerOnFullDisk(t)
 	pushJobs(t, p, "jobs", 300)
-	engine.fullness.Store(int32(bitcask.RoomForDeletes))
+	full.fullness.Store(int32(engine.RoomForDeletes))
 	if reply := send(p, "RPUSH", "jobs", "one more"); !reply.IsErr() {
 		t.Errorf("a push answered %v", reply)
 	}

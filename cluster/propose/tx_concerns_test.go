@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/sys/headroom"
 )
@@ -88,12 +88,12 @@ func TestMemoryLimitAloneChargesEachOperationOnce(t *testing.T) {
 // fakeFacts says the same of each entry.
 type fakeFacts struct {
 	flushesAll, stealsLock bool
-	reserve                bitcask.ReserveUse
+	reserve                engine.ReserveUse
 }
 
-func (f fakeFacts) freesAll() bool                 { return f.flushesAll }
-func (f fakeFacts) keepsHolders() bool             { return !f.stealsLock }
-func (f fakeFacts) reserveUse() bitcask.ReserveUse { return f.reserve }
+func (f fakeFacts) freesAll() bool                { return f.flushesAll }
+func (f fakeFacts) keepsHolders() bool            { return !f.stealsLock }
+func (f fakeFacts) reserveUse() engine.ReserveUse { return f.reserve }
 
 func TestDiskSpaceAloneKeepsTheReserveForDeletions(t *testing.T) {
 	deletes := func(*diskSpace) {}
@@ -103,23 +103,23 @@ func TestDiskSpaceAloneKeepsTheReserveForDeletions(t *testing.T) {
 		renews(d)
 		adds(d)
 	}
-	ample, low := fakeFacts{reserve: bitcask.ReserveAmple}, fakeFacts{reserve: bitcask.ReserveLow}
+	ample, low := fakeFacts{reserve: engine.ReserveAmple}, fakeFacts{reserve: engine.ReserveLow}
 	for _, c := range []struct {
 		name     string
-		fullness bitcask.Fullness
+		fullness engine.Fullness
 		op       func(*diskSpace)
 		facts    fakeFacts
 		accepted bool
 	}{
-		{"a new value on disks with room", bitcask.HasRoom, adds, ample, true},
-		{"a new value in the reserve", bitcask.RoomForDeletes, adds, ample, false},
-		{"a deletion late in the reserve", bitcask.RoomForDeletes, deletes, low, true},
-		{"a renewal early in the reserve", bitcask.RoomForDeletes, renews, ample, true},
-		{"a renewal late in the reserve", bitcask.RoomForDeletes, renews, low, false},
-		{"a new value after a renewal", bitcask.RoomForDeletes, renewsAndAdds, ample, false},
-		{"a new holder of a lock", bitcask.RoomForDeletes, renews, fakeFacts{stealsLock: true}, false},
-		{"a deletion on full disks", bitcask.Full, deletes, low, false},
-		{"FLUSHALL on full disks", bitcask.Full, deletes, fakeFacts{flushesAll: true}, true},
+		{"a new value on disks with room", engine.HasRoom, adds, ample, true},
+		{"a new value in the reserve", engine.RoomForDeletes, adds, ample, false},
+		{"a deletion late in the reserve", engine.RoomForDeletes, deletes, low, true},
+		{"a renewal early in the reserve", engine.RoomForDeletes, renews, ample, true},
+		{"a renewal late in the reserve", engine.RoomForDeletes, renews, low, false},
+		{"a new value after a renewal", engine.RoomForDeletes, renewsAndAdds, ample, false},
+		{"a new holder of a lock", engine.RoomForDeletes, renews, fakeFacts{stealsLock: true}, false},
+		{"a deletion on full disks", engine.Full, deletes, low, false},
+		{"FLUSHALL on full disks", engine.Full, deletes, fakeFacts{flushesAll: true}, true},
 	} {
 		d := diskSpace{fullness: c.fullness}
 		c.op(&d)

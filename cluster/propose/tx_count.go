@@ -5,7 +5,7 @@ package propose
 // effect with what the engine has, and starts again if an entry was applied meanwhile.
 
 import (
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
@@ -50,9 +50,9 @@ func (tx *Tx) KeysByDatabase() (keys [keyspace.Databases]int) {
 
 // CountKeys is like the engine's method, but includes the pending effects. Keys that were just
 // flushed may count as visible.
-func (tx *Tx) CountKeys() (c bitcask.KeyCount) {
+func (tx *Tx) CountKeys() (c engine.KeyCount) {
 	tx.atOneEntry(func() {
-		c = bitcask.KeyCount{}
+		c = engine.KeyCount{}
 		if tx.overlay.cleared == nil {
 			c = tx.store.CountKeys()
 		}
@@ -108,7 +108,7 @@ func (tx *Tx) eachChange(stored func(key []byte) bool, fn func(key []byte, chang
 // and no flush has deleted it.
 func (tx *Tx) counted(key []byte) bool {
 	it, found := tx.store.Lookup(key)
-	return found && tx.expiryOf(key, it) != bitcask.Flushed
+	return found && tx.expiryOf(key, it) != engine.Flushed
 }
 
 // has reports whether a key exists, expired or not.

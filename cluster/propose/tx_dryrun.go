@@ -19,7 +19,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/txenv"
 )
@@ -208,31 +208,31 @@ func (r *dryRun) Fetch(key []byte) (cached bool) {
 	return true
 }
 
-func (r *dryRun) Read(key []byte, maxBytes int) ([]byte, bitcask.Item, error) {
+func (r *dryRun) Read(key []byte, maxBytes int) ([]byte, engine.Item, error) {
 	value, it, err := r.ReadCached(key, min(maxBytes, r.room))
 	r.room -= len(value)
 	return value, it, err
 }
 
 // ReadCached returns ErrNotFound for all that cannot be read now.
-func (r *dryRun) ReadCached(key []byte, maxBytes int) ([]byte, bitcask.Item, error) {
+func (r *dryRun) ReadCached(key []byte, maxBytes int) ([]byte, engine.Item, error) {
 	value, it, err := r.pagedEngine.ReadCached(key, maxBytes)
 	by, replaced := r.replaced[string(key)]
 	replacedEarlier := replaced && by < r.op
 	cachedString := err == nil && it.Kind == keyspace.String
 	if replacedEarlier && !cachedString {
-		return nil, bitcask.Item{}, bitcask.ErrNotFound
+		return nil, engine.Item{}, engine.ErrNotFound
 	}
 	if err == nil {
 		return value, it, nil
 	}
-	if errors.Is(err, bitcask.ErrNotCached) {
+	if errors.Is(err, engine.ErrNotCached) {
 		r.noteMiss(key, it)
 	}
-	return nil, bitcask.Item{}, bitcask.ErrNotFound
+	return nil, engine.Item{}, engine.ErrNotFound
 }
 
-func (r *dryRun) noteMiss(key []byte, it bitcask.Item) {
+func (r *dryRun) noteMiss(key []byte, it engine.Item) {
 	loaded, known := r.loaded[string(key)]
 	atLimit := len(r.loaded) == dryRunRecords || r.bytes > dryRunBytes
 	if loaded || atLimit {

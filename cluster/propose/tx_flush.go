@@ -14,7 +14,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/note"
@@ -68,9 +68,9 @@ func (o *overlay) flushes(key []byte) bool {
 }
 
 // expiryOf returns when the engine's record of a key without a pending effect expires.
-func (tx *Tx) expiryOf(key []byte, it bitcask.Item) int64 {
+func (tx *Tx) expiryOf(key []byte, it engine.Item) int64 {
 	if tx.overlay.flushes(key) {
-		return bitcask.Flushed
+		return engine.Flushed
 	}
 	return it.ExpireAt
 }
@@ -143,8 +143,8 @@ func (s *stalePass) step(ctx context.Context, p *Proposer) (more bool) {
 // findStale advances the cursor until it has the keys for one step, or the pass is at its end.
 func (s *stalePass) findStale(store WholeEngine) (keys [][]byte, size int) {
 	for {
-		s.cursor = store.ScanKeys(s.cursor, staleStep/8, func(key []byte, it bitcask.Item) {
-			if it.ExpireAt == bitcask.Flushed {
+		s.cursor = store.ScanKeys(s.cursor, staleStep/8, func(key []byte, it engine.Item) {
+			if it.ExpireAt == engine.Flushed {
 				keys = append(keys, bytes.Clone(key))
 				size += len(key)
 			}
@@ -182,7 +182,7 @@ func (tx *Tx) removeStale(keys [][]byte) {
 		if _, _, pending := tx.overlay.find(key); pending {
 			continue
 		}
-		if it, found := tx.store.Lookup(key); found && it.ExpireAt == bitcask.Flushed {
+		if it, found := tx.store.Lookup(key); found && it.ExpireAt == engine.Flushed {
 			tx.expire(key, it.ExpireAt, it.Kind)
 		}
 	}

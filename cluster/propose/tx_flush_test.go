@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
@@ -227,13 +227,13 @@ func TestFlushDuringTheSweepBringsNoKeyBack(t *testing.T) {
 
 func TestCopyFromTheMiddleOfTheSweepHasNoFlushedKey(t *testing.T) {
 	dir := t.TempDir()
-	open := func(name string) *bitcask.Store {
-		store, err := bitcask.Open(filepath.Join(dir, name), &bitcask.Options{Replicated: true, Ordered: true, Logger: clustertest.Quiet()})
+	open := func(name string) *engine.Store {
+		store, err := engine.Open(filepath.Join(dir, name), &engine.Options{Replicated: true, Ordered: true, Logger: clustertest.Quiet()})
 		must(t, err)
 		t.Cleanup(func() { _ = store.Close() })
 		return store
 	}
-	lead := func(store *bitcask.Store) *Proposer {
+	lead := func(store *engine.Store) *Proposer {
 		r := newFakeRaft(t, nil)
 		r.store = store
 		r.index, _ = store.Applied()
@@ -254,7 +254,7 @@ func TestCopyFromTheMiddleOfTheSweepHasNoFlushedKey(t *testing.T) {
 
 	_, err := source.Backup(t.Context(), filepath.Join(dir, "backup"))
 	must(t, err)
-	_, err = bitcask.Restore(t.Context(), filepath.Join(dir, "backup"), filepath.Join(dir, "restored"), nil)
+	_, err = engine.Restore(t.Context(), filepath.Join(dir, "backup"), filepath.Join(dir, "restored"), nil)
 	must(t, err)
 	checkpoint, err := source.Checkpoint()
 	must(t, err)
@@ -264,9 +264,9 @@ func TestCopyFromTheMiddleOfTheSweepHasNoFlushedKey(t *testing.T) {
 	follower := open("follower")
 	received, err := follower.Receive(stream, func([]byte) error { return nil })
 	must(t, err)
-	must(t, follower.Adopt(received, bitcask.CheckpointInfo{Name: "snapshot", Index: checkpoint.Index(), Term: checkpoint.Term()}))
+	must(t, follower.Adopt(received, engine.CheckpointInfo{Name: "snapshot", Index: checkpoint.Index(), Term: checkpoint.Term()}))
 
-	for name, store := range map[string]*bitcask.Store{"snapshot": follower, "backup": open("restored")} {
+	for name, store := range map[string]*engine.Store{"snapshot": follower, "backup": open("restored")} {
 		check := func(when string) {
 			tx := NewReadTx(store)
 			if got := fmt.Sprint(runIn(tx, 1, "KEYS *"), runIn(tx, 1, "DBSIZE"), runIn(tx, 0, "DBSIZE")); got != `1) "k7" (integer) 1 (integer) 1` {
@@ -306,7 +306,7 @@ func TestFlushAllEndsLeasesAndSparesTheKeysOfEtcd(t *testing.T) {
 		pass.step(t.Context(), p)
 	}
 	l.wantOnly(string(keyspace.EtcdState), string(keyspace.LeaseClock), string(other))
-	if it, _ := r.store.Lookup(other); it.ExpireAt == bitcask.Flushed {
+	if it, _ := r.store.Lookup(other); it.ExpireAt == engine.Flushed {
 		t.Error("the other timer counts as flushed")
 	}
 }

@@ -16,7 +16,7 @@ package propose
 import (
 	"strings"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/txenv"
 )
@@ -24,7 +24,7 @@ import (
 // diskSpace decides whether the disks have room for an operation. Its zero value accepts all.
 type diskSpace struct {
 	// fullness is the state of the disks when the entry was begun.
-	fullness bitcask.Fullness
+	fullness engine.Fullness
 	op       diskDemand
 }
 
@@ -45,16 +45,16 @@ type diskFacts interface {
 	freesAll() bool
 	// keepsHolders reports whether each write that may be a renewal has turned out to be one.
 	keepsHolders() bool
-	reserveUse() bitcask.ReserveUse
+	reserveUse() engine.ReserveUse
 }
 
 func (d *diskSpace) beginOp() { d.op = diskDemand{} }
 
 // The three states of the disks: they take all, or only deletions and renewals, or almost nothing.
 
-func (d *diskSpace) hasRoom() bool     { return d.fullness == bitcask.HasRoom }
-func (d *diskSpace) usesReserve() bool { return d.fullness == bitcask.RoomForDeletes }
-func (d *diskSpace) isFull() bool      { return d.fullness == bitcask.Full }
+func (d *diskSpace) hasRoom() bool     { return d.fullness == engine.HasRoom }
+func (d *diskSpace) usesReserve() bool { return d.fullness == engine.RoomForDeletes }
+func (d *diskSpace) isFull() bool      { return d.fullness == engine.Full }
 
 // grows reports whether the operation adds data.
 func (d *diskSpace) grows() bool { return d.op.grows }
@@ -92,7 +92,7 @@ func (d *diskSpace) accepts(failed, oversized bool, facts diskFacts) bool {
 	case d.op.grows, oversized:
 		return false
 	case d.op.renews:
-		return facts.keepsHolders() && facts.reserveUse() == bitcask.ReserveAmple
+		return facts.keepsHolders() && facts.reserveUse() == engine.ReserveAmple
 	}
 	return true
 }
@@ -104,8 +104,8 @@ func (d *diskSpace) savesEntry() bool { return d.usesReserve() && !d.op.grows }
 // entryFacts is a Tx as diskFacts.
 type entryFacts Tx
 
-func (f *entryFacts) keepsHolders() bool             { return f.op.locks.keepHolders(f.overlay) }
-func (f *entryFacts) reserveUse() bitcask.ReserveUse { return (*Tx)(f).reserveUse() }
+func (f *entryFacts) keepsHolders() bool            { return f.op.locks.keepHolders(f.overlay) }
+func (f *entryFacts) reserveUse() engine.ReserveUse { return (*Tx)(f).reserveUse() }
 
 // freesAll also requires that the store has keys. Such an entry may use the room that is kept for
 // elections, because merges can then free the whole disk.
@@ -130,11 +130,11 @@ func codeIn(e *entry) (n int) {
 	return n
 }
 
-func (tx *Tx) reserveUse() bitcask.ReserveUse {
-	if engine, ok := tx.engine().(interface{ ReserveUse() bitcask.ReserveUse }); ok {
-		return engine.ReserveUse()
+func (tx *Tx) reserveUse() engine.ReserveUse {
+	if store, ok := tx.engine().(interface{ ReserveUse() engine.ReserveUse }); ok {
+		return store.ReserveUse()
 	}
-	return bitcask.ReserveAmple
+	return engine.ReserveAmple
 }
 
 func (l *leading) AsRenewal(write func()) { l.disks.asRenewal(write) }

@@ -8,7 +8,7 @@ import (
 	"bytes"
 	"math"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
@@ -76,7 +76,7 @@ func (g *garbage) addTrash() {
 	var keys [][]byte
 	prefix := []byte(keyspace.TrashPrefix)
 	snapshot, err := walkEngine(g.store, prefix, prefix,
-		func(_ []byte, it bitcask.Item) bool { return it.Kind == keyspace.Trash },
+		func(_ []byte, it engine.Item) bool { return it.Kind == keyspace.Trash },
 		func(key []byte, _ command.Meta) command.Step {
 			keys = append(keys, bytes.Clone(key))
 			return command.Step{Stop: len(keys) >= g.trees}

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/receipt"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
@@ -17,7 +17,7 @@ import (
 
 // testMemory is the memory of a real store, with a limit that the test sets.
 type testMemory struct {
-	store               *bitcask.Store
+	store               *engine.Store
 	limit, measurements atomic.Int64
 }
 

@@ -14,7 +14,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/data/receipt"
 	"github.com/raftcask/raftcask/internal/data/txenv"
 	"github.com/raftcask/raftcask/internal/sys/headroom"
@@ -145,7 +145,7 @@ func (tx *Tx) evaluate(eval func(*Tx, int), i int, afterRead bool, entryBytes in
 	// rest of its request. These empty operations must not force an entry into the log.
 	skipped := !tx.op.fromClient && (afterRead || tx.entry.closed)
 	mayBeRead := env.OnlyReads || skipped || (tx.op.fromClient && tx.disks.savesEntry())
-	result.logsTime = tx.disks.isFull() && tx.needsOnlyTime() && tx.reserveUse() == bitcask.ReserveLow
+	result.logsTime = tx.disks.isFull() && tx.needsOnlyTime() && tx.reserveUse() == engine.ReserveLow
 	result.onlyReads = result.logsTime || (mayBeRead && tx.needsNoEntry())
 	result.refusal = tx.acceptOp(result.onlyReads, firstEffect, entryBytes)
 	if result.refusal != nil || tx.op.failed() {

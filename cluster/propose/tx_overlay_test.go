@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
@@ -138,7 +138,7 @@ func TestPendingKeyThatExpiresIsDeleted(t *testing.T) {
 	if got := value(tx, "k"); got != "(none)" {
 		t.Errorf("the expired key has value %q", got)
 	}
-	data, err := encode(new(bitcask.Batch), e, r.term, tx.now)
+	data, err := encode(new(engine.Batch), e, r.term, tx.now)
 	must(t, err)
 	r.Apply(data, 0)
 	if _, ok := r.store.Lookup([]byte("k")); ok {
@@ -191,7 +191,7 @@ func TestWalkFindsAKeyWhoseChangeWasTakenBack(t *testing.T) {
 
 // busyStore changes just before each scan, and just after each count of the keys.
 type busyStore struct {
-	*bitcask.Store
+	*engine.Store
 	change func()
 }
 
@@ -200,7 +200,7 @@ func (s busyStore) Len() int {
 	return s.Store.Len()
 }
 
-func (s busyStore) ScanKeys(cursor uint64, count int, fn func(key []byte, it bitcask.Item)) (next uint64) {
+func (s busyStore) ScanKeys(cursor uint64, count int, fn func(key []byte, it engine.Item)) (next uint64) {
 	s.change()
 	return s.Store.ScanKeys(cursor, count, fn)
 }
@@ -232,7 +232,7 @@ func TestLargeEntryIsEncodedIntoOneBuffer(t *testing.T) {
 		e.effects = append(e.effects, effect{key: fmt.Sprint(i), deleted: true})
 		e.size += e.effects[i].bytes()
 	}
-	if n := testing.AllocsPerRun(5, func() { mustEncode(new(bitcask.Batch), e, 1, 0) }); n > 3 {
+	if n := testing.AllocsPerRun(5, func() { mustEncode(new(engine.Batch), e, 1, 0) }); n > 3 {
 		t.Errorf("%v allocations", n)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
@@ -83,14 +83,14 @@ func TestStringInPiecesKeepsToTheLimitForBitmaps(t *testing.T) {
 }
 
 func TestSortedSetCanBeTrimmedOnAFullDisk(t *testing.T) {
-	p, r, engine := testProposerOnFullDisk(t)
+	p, r, full := testProposerOnFullDisk(t)
 	mustAll(t, do(p, put(string(keyspace.Level), "5")))
 	add := []string{"ZADD", "z"}
 	for i := range 10_000 {
 		add = append(add, strconv.Itoa(i), fmt.Sprintf("%020d", i))
 	}
 	mustSend(t, p, add...)
-	engine.fullness.Store(int32(bitcask.RoomForDeletes))
+	full.fullness.Store(int32(engine.RoomForDeletes))
 	trim := callOf(0, "ZREMRANGEBYRANK", "z", "0", "5999")
 	var reply command.Reply
 	mustAll(t, doLong(p, 1, func(tx *Tx, _ int) { reply = trim.Run(tx, nil) }))

@@ -4,7 +4,7 @@ package propose
 // takes the pending keys from the overlay first, and then skips them in the engine.
 
 import (
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/command"
 )
 
@@ -19,7 +19,7 @@ func (tx *Tx) Scan(cursor uint64, count int, fn func(key []byte, m command.Meta)
 	if tx.overlay.cleared != nil {
 		return 0
 	}
-	return tx.store.ScanKeys(cursor, count, func(key []byte, it bitcask.Item) {
+	return tx.store.ScanKeys(cursor, count, func(key []byte, it engine.Item) {
 		m := meta(it)
 		m.ExpireAt = tx.expiryOf(key, it)
 		// A key without a pending effect goes to fn even if it is in tx.op.scanned. Then Try has

@@ -11,7 +11,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/tree"
@@ -54,7 +54,7 @@ func (p *Proposer) CollectTrash(ctx context.Context, pause time.Duration) {
 
 func (p *Proposer) findTrash(from []byte) (keys [][]byte) {
 	m, err := walkEngine(p.store, []byte(keyspace.TrashPrefix), from,
-		func(_ []byte, it bitcask.Item) bool { return it.Kind == keyspace.Trash },
+		func(_ []byte, it engine.Item) bool { return it.Kind == keyspace.Trash },
 		func(key []byte, _ command.Meta) command.Step {
 			keys = append(keys, bytes.Clone(key))
 			return command.Step{Stop: len(keys) == collectStep/4}
@@ -97,7 +97,7 @@ type trash struct {
 
 func (t *trash) Read(key []byte) []byte {
 	value, err := t.tx.readRecord(key)
-	countsAsMissing := !t.awaitsRepair && errors.Is(err, bitcask.ErrCorrupt)
+	countsAsMissing := !t.awaitsRepair && errors.Is(err, engine.ErrCorrupt)
 	if err != nil && !countsAsMissing {
 		t.failed = true
 	}

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/receipt"
@@ -19,22 +19,22 @@ import (
 
 // failingEngine fails one read: the one that makes left 0.
 type failingEngine struct {
-	*bitcask.Store
+	*engine.Store
 	left atomic.Int64
-	err  error // default bitcask.ErrCorrupt
+	err  error // default engine.ErrCorrupt
 }
 
-func (e *failingEngine) Read(key []byte, maxBytes int) ([]byte, bitcask.Item, error) {
+func (e *failingEngine) Read(key []byte, maxBytes int) ([]byte, engine.Item, error) {
 	if e.left.Add(-1) == 0 {
-		return nil, bitcask.Item{}, cmp.Or(e.err, bitcask.ErrCorrupt)
+		return nil, engine.Item{}, cmp.Or(e.err, engine.ErrCorrupt)
 	}
 	return e.Store.Read(key, maxBytes)
 }
 
-func versions(store *bitcask.Store) map[string]uint64 {
+func versions(store *engine.Store) map[string]uint64 {
 	all := map[string]uint64{}
 	for cursor, first := uint64(0), true; first || cursor != 0; first = false {
-		cursor = store.ScanKeys(cursor, 100, func(key []byte, it bitcask.Item) { all[string(key)] = it.Version })
+		cursor = store.ScanKeys(cursor, 100, func(key []byte, it engine.Item) { all[string(key)] = it.Version })
 	}
 	return all
 }

@@ -16,7 +16,7 @@ import (
 	"fmt"
 	"hash/fnv"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 )
 
 const (
@@ -31,7 +31,7 @@ const (
 
 var order = binary.NativeEndian
 
-// checkPages returns bitcask.ErrCorrupt unless the pages that BoltDB would use form a tree.
+// checkPages returns engine.ErrCorrupt unless the pages that BoltDB would use form a tree.
 func checkPages(file []byte) error {
 	m := metaAt(file, 0)
 	for size := minPageBytes; size <= maxPageBytes; size *= 2 { // the second page has the other meta
@@ -44,7 +44,7 @@ func checkPages(file []byte) error {
 		err = (&pageWalk{file: file, meta: m, seen: map[uint64]bool{0: true, 1: true}}).visit(m.root, nil, nil)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %w", bitcask.ErrCorrupt, err)
+		return fmt.Errorf("%w: %w", engine.ErrCorrupt, err)
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 )
 
 // written returns a file with so many notes.
@@ -48,7 +48,7 @@ func TestNoFlippedBitEndsTheProcess(t *testing.T) {
 			damaged[int(root.root*root.pageBytes)+at] ^= bit
 			must(t, os.WriteFile(path, damaged, 0o600))
 			s, err := Open(path, noWatch(), func(error) {})
-			if errors.Is(err, bitcask.ErrCorrupt) {
+			if errors.Is(err, engine.ErrCorrupt) {
 				refused++
 				continue
 			}
@@ -67,7 +67,7 @@ func TestFileThatIsWipedInUseIsDamageAndCanBeClosed(t *testing.T) {
 		s, err := Open(path, noWatch(), func(error) {})
 		must(t, err)
 		must(t, os.WriteFile(path, make([]byte, size), 0o600))
-		if err := s.SetTerm(2); !errors.Is(err, bitcask.ErrCorrupt) {
+		if err := s.SetTerm(2); !errors.Is(err, engine.ErrCorrupt) {
 			t.Errorf("%d zeros: %v", size, err)
 		}
 		must(t, s.Close())
@@ -77,7 +77,7 @@ func TestFileThatIsWipedInUseIsDamageAndCanBeClosed(t *testing.T) {
 func FuzzCheckPages(f *testing.F) {
 	f.Add(written(f, 3))
 	f.Fuzz(func(t *testing.T, file []byte) {
-		if err := checkPages(file); err != nil && !errors.Is(err, bitcask.ErrCorrupt) {
+		if err := checkPages(file); err != nil && !errors.Is(err, engine.ErrCorrupt) {
 			t.Error(err)
 		}
 	})

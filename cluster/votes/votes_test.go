@@ -15,7 +15,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
 )
 
@@ -153,7 +153,7 @@ func TestDamagedTermOrVoteIsRefused(t *testing.T) {
 		if err := os.WriteFile(path, data, 0o600); err != nil || bytes.Equal(data, whole) {
 			t.Fatalf("%s: nothing is damaged: %v", what, err)
 		}
-		if _, err := Open(path, noWatch(), func(error) {}); !errors.Is(err, bitcask.ErrCorrupt) || !strings.Contains(err.Error(), path) {
+		if _, err := Open(path, noWatch(), func(error) {}); !errors.Is(err, engine.ErrCorrupt) || !strings.Contains(err.Error(), path) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}

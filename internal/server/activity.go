@@ -3,7 +3,7 @@ package server
 import (
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
@@ -14,7 +14,7 @@ type activityMeter struct {
 	older, newer dispatch.Totals // of the last two measurements
 }
 
-func (m *activityMeter) measure(now dispatch.Totals, engine *bitcask.Stats) vitals.Activity {
+func (m *activityMeter) measure(now dispatch.Totals, engine *engine.Stats) vitals.Activity {
 	p99 := now.WriteTime(&m.older, 0.99)
 	m.older, m.newer = m.newer, now
 	return vitals.Activity{

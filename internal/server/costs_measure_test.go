@@ -14,7 +14,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
@@ -144,7 +144,7 @@ func (c *costCluster) evict() {
 	}
 	for _, m := range c.machines {
 		store, hot := m.node().Group().Store(), [][]byte{[]byte("held"), keyspace.EtcdState}
-		store.ScanKeys(0, 1<<30, func(key []byte, _ bitcask.Item) {
+		store.ScanKeys(0, 1<<30, func(key []byte, _ engine.Item) {
 			if name := string(key); keyspace.IsSetting(key) || keyspace.IsReceipt(name) || strings.HasPrefix(name, keyspace.CodePrefix) {
 				hot = append(hot, []byte(name))
 			}

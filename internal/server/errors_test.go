@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
@@ -28,8 +28,8 @@ func TestStartErrorsSayWhatToDo(t *testing.T) {
 		{&portError{"RESP", "--resp-addr", "127.0.0.1:7379", syscall.EADDRINUSE}, []string{"127.0.0.1:7379", "in use", "--resp-addr"}},
 		{&portError{"peer", "--peer-addr", "10.9.9.9:1", syscall.EADDRNOTAVAIL}, []string{"10.9.9.9:1", "not one of this machine", "--peer-addr"}},
 		{&portError{"HTTP", "--http-addr", ":80", syscall.EACCES}, []string{":80", "above 1023", "--http-addr"}},
-		{fmt.Errorf("open: %w (held by pid 12)", bitcask.ErrLocked), []string{"/data/n1", "in use", "pid 12", "--data"}},
-		{fmt.Errorf("segment 7 at 4096: %w", bitcask.ErrCorrupt), []string{"/data/n1", "damaged", "segment 7 at 4096", "cluster remove", "delete nothing yet", "the cluster id that this node had", "cask salvage", "every node that is left, damaged or not", "the copy with the highest term"}},
+		{fmt.Errorf("open: %w (held by pid 12)", engine.ErrLocked), []string{"/data/n1", "in use", "pid 12", "--data"}},
+		{fmt.Errorf("segment 7 at 4096: %w", engine.ErrCorrupt), []string{"/data/n1", "damaged", "segment 7 at 4096", "cluster remove", "delete nothing yet", "the cluster id that this node had", "cask salvage", "every node that is left, damaged or not", "the copy with the highest term"}},
 		{fmt.Errorf("create: %w", syscall.EROFS), []string{"/data/n1", "read-only", "--data"}},
 		{fmt.Errorf("create: %w", fs.ErrPermission), []string{"/data/n1", "not writable", "--data"}},
 		{syscall.ENOSPC, []string{"no space", "/data/n1"}},
@@ -74,7 +74,7 @@ func TestEachErrorOfTheDiskHasItsOwnRemedyAndNoneAbandonsTheData(t *testing.T) {
 func TestFirstFatalErrorIsTheCause(t *testing.T) {
 	s := &Server{cfg: Config{DataDir: "/data/n1"}, fatal: make(chan error, 1)}
 	s.guard = datadir.NewGuard(simdisk.NewMem(), "/")
-	s.onFatal(fmt.Errorf("sync segment 3: %w", bitcask.ErrPoisoned))
+	s.onFatal(fmt.Errorf("sync segment 3: %w", engine.ErrPoisoned))
 	s.onFatal(errors.New("a consequence"))
 	s.supervisor = supervise(s, s.cfg)
 	err := s.Wait(t.Context())

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/etcd"
@@ -46,7 +46,7 @@ func (s *Server) listenEtcd(ctx context.Context, write func(context.Context, []c
 		ReadTx: func() command.Tx { return group().ReadTx() },
 		Leads:  func() bool { return group().IsLeader() },
 		Full: func() bool {
-			return group().Store().Fullness() != bitcask.HasRoom || group().Memory().Full || awaitsRoom()
+			return group().Store().Fullness() != engine.HasRoom || group().Memory().Full || awaitsRoom()
 		},
 	})
 	if cfg.Bind == "" {
@@ -113,18 +113,18 @@ func (c *etcdCluster) Removed() bool { return c.server.node.Load().Removed() }
 func (c *etcdCluster) Status(ctx context.Context) etcd.Status {
 	node := c.server.node.Load()
 	own, store := node.Status(ctx), node.Group().Store()
-	engine := store.Stats()
+	stats := store.Stats()
 	status := etcd.Status{
 		Leader: c.Leader(), Commit: max(own.Commit, own.Applied), Applied: own.Applied, Learner: own.Role == cluster.RoleNonVoter,
-		DiskBytes: own.DiskBytes, Full: store.Fullness() != bitcask.HasRoom || own.Memory.Full, Damaged: len(engine.Damage) > 0,
-		Syncs: etcd.Histogram{Count: engine.Syncs.Count, Seconds: engine.Syncs.Seconds, Buckets: map[float64]uint64{}},
+		DiskBytes: own.DiskBytes, Full: store.Fullness() != engine.HasRoom || own.Memory.Full, Damaged: len(stats.Damage) > 0,
+		Syncs: etcd.Histogram{Count: stats.Syncs.Count, Seconds: stats.Syncs.Seconds, Buckets: map[float64]uint64{}},
 	}
 	if v := c.server.vitals.Load(); v != nil && v.Disk.Limit > 0 {
 		status.QuotaBytes = own.DiskBytes + v.Disk.Limit - v.Disk.Used
 	}
 	sum := uint64(0)
-	for i, bound := range bitcask.SyncBuckets {
-		sum += engine.Syncs.Buckets[i]
+	for i, bound := range engine.SyncBuckets {
+		sum += stats.Syncs.Buckets[i]
 		status.Syncs.Buckets[bound] = sum
 	}
 	return status

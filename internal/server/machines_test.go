@@ -20,7 +20,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/rig"
@@ -152,7 +152,7 @@ func (m *rackMachine) start() {
 		Access: Access{AlsoOpen: true}, MaxClients: 100, ClientMemory: 64 << 20, LeaderWait: defaultLeaderWait,
 		Config: cluster.Config{
 			BootstrapExpect: len(r.machines), MaxLevel: keyspace.KnownLevel, Timing: cluster.Timing{Replace: 20 * time.Second},
-			Engine: bitcask.Options{MaxValueBytes: 1 << 20, SegmentBytes: 64 << 10}, Logger: slog.New(slog.NewTextHandler(&r.log, nil)),
+			Engine: engine.Options{MaxValueBytes: 1 << 20, SegmentBytes: 64 << 10}, Logger: slog.New(slog.NewTextHandler(&r.log, nil)),
 			Host: host.Host{
 				FS: fs, Network: p.socket, OpenVotes: func(path string) (host.Votes, error) { return openFileVotes(fs, path) },
 				SinceBoot: func() (string, time.Duration) { return "boot", time.Since(time.Date(1999, 1, 1, 0, 0, 0, 0, time.UTC)) },
@@ -422,7 +422,7 @@ func openFileVotes(fs vfs.FS, path string) (host.Votes, error) {
 			break // a power cut has torn it
 		}
 		if err := json.Unmarshal(line, &v.values); err != nil {
-			return nil, fmt.Errorf("%w: %w", bitcask.ErrCorrupt, err)
+			return nil, fmt.Errorf("%w: %w", engine.ErrCorrupt, err)
 		}
 		v.size += int64(len(line))
 	}

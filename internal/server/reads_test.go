@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/rig"
 )
@@ -110,7 +110,7 @@ func occupyCPUSlots(s *Server) (free func()) {
 func pauseInScan(s *Server) (resume func()) {
 	paused, resumed := make(chan struct{}), make(chan struct{})
 	pause := sync.OnceFunc(func() { close(paused); <-resumed })
-	go s.node.Load().Group().Store().ScanKeys(0, 1000, func([]byte, bitcask.Item) { pause() })
+	go s.node.Load().Group().Store().ScanKeys(0, 1000, func([]byte, engine.Item) { pause() })
 	<-paused
 	return func() { close(resumed) }
 }

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
@@ -95,7 +95,7 @@ func TestLongBitmapKeepsToTheLimitForValuesInEveryTransaction(t *testing.T) {
 
 func engineValue(t *testing.T, dir, key string) string {
 	t.Helper()
-	s, err := bitcask.OpenReadOnly(dir, nil)
+	s, err := engine.OpenReadOnly(dir, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

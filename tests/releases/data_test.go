@@ -19,7 +19,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 )
 
 // An archive holds:
@@ -74,11 +74,11 @@ func TestEmbeddedStoresOpenWhole(t *testing.T) {
 	eachArchive(t, func(t *testing.T, home string, want *stored) {
 		for _, name := range []string{"close", "crash"} {
 			dir := filepath.Join(home, name)
-			if report, err := bitcask.Verify(t.Context(), dir, nil); err != nil || len(report.Damage) > 0 {
+			if report, err := engine.Verify(t.Context(), dir, nil); err != nil || len(report.Damage) > 0 {
 				t.Fatalf("%s: %+v, %v", name, report, err)
 			}
 			for range 2 { // the second time after this version has merged the files
-				store, err := bitcask.Open(dir, nil)
+				store, err := engine.Open(dir, nil)
 				must(t, err)
 				got := contents{}
 				must(t, store.Fold(func(key, value []byte, expireAt int64) error { got.set(key, value, expireAt); return nil }))

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
 )
@@ -66,7 +66,7 @@ func digestOf(reply string) string {
 
 // wantRecord looks into the directory of a node, which may be running.
 func wantRecord(n *node, key []byte, kind keyspace.Kind) error {
-	store, err := bitcask.OpenReadOnly(filepath.Join(n.dir, "groups", "0000", "cask"), nil)
+	store, err := engine.OpenReadOnly(filepath.Join(n.dir, "groups", "0000", "cask"), nil)
 	if err != nil {
 		return err
 	}

@@ -14,7 +14,7 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/leaseclock"
 	"github.com/raftcask/raftcask/internal/rig"
@@ -72,7 +72,7 @@ func (six *levelSix) want(t *testing.T, n *node) {
 
 // leaseClockOf looks into the directory of a node, which may be running.
 func leaseClockOf(n *node) (leaseclock.Clock, error) {
-	store, err := bitcask.OpenReadOnly(filepath.Join(n.dir, "groups", "0000", "cask"), nil)
+	store, err := engine.OpenReadOnly(filepath.Join(n.dir, "groups", "0000", "cask"), nil)
 	if err != nil {
 		return leaseclock.Clock{}, err
 	}

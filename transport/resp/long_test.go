@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/propose"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/eval"
@@ -72,13 +72,13 @@ func (b executingBackend) ExecStale(ctx context.Context, calls []command.Call, _
 // loneGroup is a group of one node, in memory, that commits each entry at once.
 type loneGroup struct {
 	*propose.Proposer
-	store    *bitcask.Store
+	store    *engine.Store
 	counters propose.Counters
 }
 
 func newLoneGroup(t *testing.T, level int) *loneGroup {
 	quiet := slog.New(slog.DiscardHandler)
-	store, err := bitcask.Open("cask", &bitcask.Options{Replicated: true, Ordered: true, FS: simdisk.NewMem(), Logger: quiet})
+	store, err := engine.Open("cask", &engine.Options{Replicated: true, Ordered: true, FS: simdisk.NewMem(), Logger: quiet})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -111,7 +111,7 @@ func (c committed) Response() any { return nil }
 
 func (g *loneGroup) Apply(data []byte, _ time.Duration) raft.ApplyFuture {
 	last, _ := g.store.Applied()
-	return committed{last + 1, errors.Join(g.store.Append([]bitcask.Entry{{Index: last + 1, Term: 1, Data: data}}), g.store.Commit(last+1))}
+	return committed{last + 1, errors.Join(g.store.Append([]engine.Entry{{Index: last + 1, Term: 1, Data: data}}), g.store.Commit(last+1))}
 }
 
 func (g *loneGroup) ApplyLog(log raft.Log, _ time.Duration) raft.ApplyFuture {

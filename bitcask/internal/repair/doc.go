@@ -2,5 +2,5 @@
 // read from a damaged store into a new one. It takes no lock, and never changes the store that it
 // reads.
 //
-// The public functions are bitcask.Verify, bitcask.Dump and bitcask.Salvage.
+// The public functions are engine.Verify, engine.Dump and engine.Salvage.
 package repair

@@ -21,7 +21,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/internal/sys/network"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
@@ -151,19 +151,19 @@ func (l *TCPLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.
 // of a node or an embedded one.
 func Backup(t *testing.T, replicated bool) string {
 	t.Helper()
-	s, err := bitcask.Open(filepath.Join(t.TempDir(), "store"), &bitcask.Options{Replicated: replicated})
+	s, err := engine.Open(filepath.Join(t.TempDir(), "store"), &engine.Options{Replicated: replicated})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = s.Close() }() // only the backup counts
 	for i := range uint64(10) {
-		var b bitcask.Batch
+		var b engine.Batch
 		b.Reset(3, 0)
 		key, value := fmt.Append(nil, "k", i), []byte("v")
 		if !replicated {
 			err = s.Put(key, value)
 		} else if err = b.Put(key, value, 0); err == nil {
-			err = errors.Join(s.Append([]bitcask.Entry{{Index: i + 1, Term: 3, Data: b.Detach()}}), s.Commit(i+1))
+			err = errors.Join(s.Append([]engine.Entry{{Index: i + 1, Term: 3, Data: b.Detach()}}), s.Commit(i+1))
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 )
 
@@ -114,7 +114,7 @@ func TestRefusedSnapshotIsNotReadToItsEnd(t *testing.T) {
 
 func TestSenderLearnsThatItsSnapshotIsDamaged(t *testing.T) {
 	t.Parallel()
-	for refusal, damaged := range map[error]bool{bitcask.ErrCorrupt: true, bitcask.ErrNoSpace: false} {
+	for refusal, damaged := range map[error]bool{engine.ErrCorrupt: true, engine.ErrNoSpace: false} {
 		clustertest.InVirtualTime(t, func(t *testing.T) {
 			sender, receiver := pair(t)
 			suspects := false

@@ -6,20 +6,20 @@ import (
 	"runtime/debug"
 	"syscall"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 )
 
-// WithoutPanic turns a panic in fn into a bitcask.ErrCorrupt: BoltDB panics over invalid pages, and
+// WithoutPanic turns a panic in fn into an engine.ErrCorrupt: BoltDB panics over invalid pages, and
 // a file that is shorter than its memory map causes a fault. But raft panics with the error of any
 // read that fails, and an error of the system, such as a lack of memory, is no damage.
 func WithoutPanic(fn func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		p := recover()
-		if cause, ok := p.(error); ok && (errors.Is(cause, bitcask.ErrCorrupt) || errors.As(cause, new(syscall.Errno))) {
+		if cause, ok := p.(error); ok && (errors.Is(cause, engine.ErrCorrupt) || errors.As(cause, new(syscall.Errno))) {
 			err = cause
 		} else if p != nil {
-			err = fmt.Errorf("%w: %v", bitcask.ErrCorrupt, p)
+			err = fmt.Errorf("%w: %v", engine.ErrCorrupt, p)
 		}
 	}()
 	return fn()

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft/codec"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft/disklog"
 	"github.com/raftcask/raftcask/cluster/internal/trace"
@@ -222,7 +222,7 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	} else {
 		err = t.SendSnapshot(string(id), req, resp, data, send)
 	}
-	if err != nil && t.DamagedSnapshot != nil && strings.Contains(err.Error(), bitcask.ErrCorrupt.Error()) { // raft sends errors as text
+	if err != nil && t.DamagedSnapshot != nil && strings.Contains(err.Error(), engine.ErrCorrupt.Error()) { // raft sends errors as text
 		t.DamagedSnapshot()
 	}
 	return errors.Join(err, t.logs.CheckTerm(resp.Term))

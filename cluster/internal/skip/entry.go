@@ -21,7 +21,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/fsm"
 	"github.com/raftcask/raftcask/internal/data/snapshotinfo"
 )
@@ -46,14 +46,14 @@ func Target(entry *raft.Log) uint64 {
 		return 0
 	}
 	index := binary.BigEndian.Uint64(entry.Extensions[end:])
-	if term, _ := bitcask.BatchTerm(entry.Data); term != entry.Term || index <= entry.Index {
+	if term, _ := engine.BatchTerm(entry.Data); term != entry.Term || index <= entry.Index {
 		return 0
 	}
 	return index
 }
 
 // Find returns the skip entry in a log, or nil. It need not be committed.
-func Find(store *bitcask.Store, logs *fsm.LogStore) (*raft.Log, error) {
+func Find(store *engine.Store, logs *fsm.LogStore) (*raft.Log, error) {
 	applied, _ := store.Applied()
 	for index := store.LastIndex(); index >= max(applied, 1); index-- {
 		entry := new(raft.Log)
@@ -74,7 +74,7 @@ func TermAfter(entry *raft.Log) uint64 { return entry.Term + skippedTerms }
 
 // Finish carries out a committed skip entry. raft must not run, and must have saved TermAfter.
 // After a crash, Find returns the entry again, or the skip is finished.
-func Finish(store *bitcask.Store, logs *fsm.LogStore, entry *raft.Log) error {
+func Finish(store *engine.Store, logs *fsm.LogStore, entry *raft.Log) error {
 	if store.LastIndex() > entry.Index {
 		if err := store.TruncateAfter(entry.Index); err != nil {
 			return err
@@ -99,11 +99,11 @@ func Finish(store *bitcask.Store, logs *fsm.LogStore, entry *raft.Log) error {
 	if err != nil {
 		return err
 	}
-	return store.SkipToCheckpoint(bitcask.CheckpointInfo{Name: info.ID, Index: info.Index, Term: info.Term, Info: described})
+	return store.SkipToCheckpoint(engine.CheckpointInfo{Name: info.ID, Index: info.Index, Term: info.Term, Info: described})
 }
 
 // LastTerm returns the term of the last skip entry that a store has finished, or 0.
-func LastTerm(store *bitcask.Store) uint64 { return saved(store).LastSkip().SkippedIn }
+func LastTerm(store *engine.Store) uint64 { return saved(store).LastSkip().SkippedIn }
 
 // PointOf describes a skip entry of this log, so that it can be compared with a log that has
 // skipped it. Such a log knows only where the entry's term began.
@@ -121,7 +121,7 @@ func PointOf(logs *fsm.LogStore, entry *raft.Log) fsm.Point {
 }
 
 // saved returns the description of the saved snapshot. It is empty if there is none.
-func saved(store *bitcask.Store) *snapshotinfo.Info {
+func saved(store *engine.Store) *snapshotinfo.Info {
 	for _, c := range store.Checkpoints() {
 		if info, err := snapshotinfo.Parse(c.Info); err == nil {
 			return info

@@ -18,7 +18,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
 )
@@ -50,7 +50,7 @@ type Plan struct {
 }
 
 // NewPlan plans the skip of a store whose log will end at the index last.
-func NewPlan(store *bitcask.Store, last uint64, now time.Time) (p Plan, err error) {
+func NewPlan(store *engine.Store, last uint64, now time.Time) (p Plan, err error) {
 	value, err := getIfPresent(store, keyspace.Clock)
 	if err != nil {
 		return p, fmt.Errorf("read the correction of the cluster's clock: %w", err)
@@ -66,8 +66,8 @@ func NewPlan(store *bitcask.Store, last uint64, now time.Time) (p Plan, err erro
 
 // Batch returns the last write before the skip. After it, every watcher of etcd's keys must list
 // them again.
-func (p Plan) Batch(term uint64, millis int64) (*bitcask.Batch, error) {
-	batch := new(bitcask.Batch)
+func (p Plan) Batch(term uint64, millis int64) (*engine.Batch, error) {
+	batch := new(engine.Batch)
 	batch.Reset(term, millis)
 	if p.EtcdState == nil {
 		return batch, nil
@@ -92,7 +92,7 @@ func indexAt(millis int64) uint64 {
 	return skipped + indexesPerMilli*uint64(max(millis-indexEpochMillis, 0))
 }
 
-func raisedEtcdState(store *bitcask.Store, index uint64) ([]byte, error) {
+func raisedEtcdState(store *engine.Store, index uint64) ([]byte, error) {
 	level, err := getIfPresent(store, keyspace.Level)
 	if err != nil || keyspace.ParseLevel(level) < keyspace.LevelEtcd {
 		return nil, err
@@ -104,9 +104,9 @@ func raisedEtcdState(store *bitcask.Store, index uint64) ([]byte, error) {
 	return mvcc.Restored(state, index)
 }
 
-func getIfPresent(store *bitcask.Store, key []byte) ([]byte, error) {
+func getIfPresent(store *engine.Store, key []byte) ([]byte, error) {
 	value, err := store.Get(key)
-	if errors.Is(err, bitcask.ErrNotFound) {
+	if errors.Is(err, engine.ErrNotFound) {
 		return nil, nil
 	}
 	return value, err

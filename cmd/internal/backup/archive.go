@@ -13,7 +13,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cmd/internal/backup/seal"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/paths"
@@ -111,7 +111,7 @@ func (s *source) archive(ctx context.Context, stdout io.Writer, to *seal.Recipie
 		defer signal.Stop(broken)
 	}
 	write := func(w io.Writer) (err error) {
-		r, err = s.copy(ctx, func(remote *bitcask.RemoteCheckpoint) (bitcask.BackupReport, error) { return remote.Archive(ctx, w) })
+		r, err = s.copy(ctx, func(remote *engine.RemoteCheckpoint) (engine.BackupReport, error) { return remote.Archive(ctx, w) })
 		return err
 	}
 	if out := (interruptible{ctx, stdout.Write}); to.Fingerprint() == "" {

@@ -36,7 +36,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/backup/bucket"
 	"github.com/raftcask/raftcask/cmd/internal/backup/s3"
@@ -220,7 +220,7 @@ func (j *job) addGeneration(cmd *cobra.Command, options client.Options) (err err
 // directory also puts the node of the last whole copy first, because the directory has its files.
 func (j *job) directory(cmd *cobra.Command, options *client.Options) *directory {
 	on := cli.ComputerOf(cmd.Context())
-	options.Addrs = withFirst(options.Addrs, bitcask.OriginOfBackupOn(on.Disk(), j.dest).Addr)
+	options.Addrs = withFirst(options.Addrs, engine.OriginOfBackupOn(on.Disk(), j.dest).Addr)
 	return &directory{on: on, dir: j.dest, keep: j.keep, follow: j.follow, say: sayTo(cmd)}
 }
 
@@ -356,7 +356,7 @@ type source struct {
 // isToBlame reports whether the error of a copy comes from the node, so that another node may
 // succeed.
 func (s *source) isToBlame(err error) bool {
-	damage, damaged := errors.AsType[*bitcask.CorruptError](err)
+	damage, damaged := errors.AsType[*engine.CorruptError](err)
 	return err != nil && s.failed || damaged && filepath.Dir(damage.File) == s.addr
 }
 
@@ -415,11 +415,11 @@ func advice(err error) string {
 }
 
 // copy makes the backup with save, and shows its progress.
-func (s *source) copy(ctx context.Context, save func(*bitcask.RemoteCheckpoint) (bitcask.BackupReport, error)) (result, error) {
+func (s *source) copy(ctx context.Context, save func(*engine.RemoteCheckpoint) (engine.BackupReport, error)) (result, error) {
 	s.withIndex = s.TellsIndex && !s.fullSpeed
 	var done, total atomic.Int64
-	remote := &bitcask.RemoteCheckpoint{
-		Origin:      bitcask.BackupOrigin{Cluster: s.ClusterID, Addr: s.addr, SkippedFrom: s.SkippedFrom, SkippedTo: s.SkippedTo},
+	remote := &engine.RemoteCheckpoint{
+		Origin:      engine.BackupOrigin{Cluster: s.ClusterID, Addr: s.addr, SkippedFrom: s.SkippedFrom, SkippedTo: s.SkippedTo},
 		Description: s.Checkpoint, FS: cli.ComputerOf(ctx).FS,
 		Read: func(segment uint32, p []byte, offset int64) error {
 			err := s.read(segment, p, offset)
@@ -470,7 +470,7 @@ type result struct {
 	Dest      string `json:"dest"`
 	Node      string `json:"node"`
 	ClusterID string `json:"cluster_id"`
-	bitcask.BackupReport
+	engine.BackupReport
 	UploadedBytes int64 `json:"uploaded_bytes,omitempty"` // to a bucket, after compression
 }
 

@@ -16,7 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cmd/internal/backup/bucket"
@@ -120,7 +120,7 @@ type oneKey struct {
 func (c *oneKey) state() string { return fmt.Sprint(c.id, " ", c.index) }
 
 func (c *oneKey) record(flushes bool) entrylog.Record {
-	var batch bitcask.Batch
+	var batch engine.Batch
 	batch.Reset(1, time.Now().UnixMilli())
 	if flushes {
 		batch.DeleteAll()
@@ -133,16 +133,16 @@ func (c *oneKey) record(flushes bool) entrylog.Record {
 func (w *world) archive(c *oneKey) string {
 	options := quiet(w.t.Context())
 	options.FS, options.Replicated = simdisk.NewMem(), true
-	store, err := bitcask.Open("/store", options)
+	store, err := engine.Open("/store", options)
 	w.must(err)
 	defer store.Close()
-	w.must(errors.Join(store.SkipTo(c.index-1), store.Append([]bitcask.Entry{entryOf(c.record(false))}), store.Commit(c.index)))
+	w.must(errors.Join(store.SkipTo(c.index-1), store.Append([]engine.Entry{entryOf(c.record(false))}), store.Commit(c.index)))
 	checkpoint, err := store.Checkpoint()
 	w.must(err)
 	defer checkpoint.Release()
 	description, err := checkpoint.Describe()
 	w.must(err)
-	remote := bitcask.RemoteCheckpoint{Description: description, Read: func(segment uint32, p []byte, offset int64) error {
+	remote := engine.RemoteCheckpoint{Description: description, Read: func(segment uint32, p []byte, offset int64) error {
 		_, err := checkpoint.ReadSegment(segment, p, offset)
 		return err
 	}}
@@ -233,7 +233,7 @@ func (w *world) restore(src origin, until target) (string, error) {
 	if _, err := restoreFrom(w.command(&w.said), src, dir, "", until); err != nil {
 		return "", err
 	}
-	store, err := bitcask.OpenReadOnly(filepath.Join(datadir.Group(dir), "cask"), quiet(w.t.Context()))
+	store, err := engine.OpenReadOnly(filepath.Join(datadir.Group(dir), "cask"), quiet(w.t.Context()))
 	w.must(err)
 	defer store.Close()
 	return fmt.Sprint(valueOf(evaluate(store, 0, []any{"GET", "state"}))), nil

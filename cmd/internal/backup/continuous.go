@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cmd/internal/backup/bucket"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/data/entrylog"
@@ -41,7 +41,7 @@ type base struct {
 	millis int64
 }
 
-func (b base) name() string { return bitcask.BackupGeneration{Index: b.index, Millis: b.millis}.Name() }
+func (b base) name() string { return engine.BackupGeneration{Index: b.index, Millis: b.millis}.Name() }
 
 type logFile struct{ start, first uint64 }
 
@@ -52,13 +52,13 @@ func HasGenerations(on *cli.Computer, dir string) bool {
 	if isDir, _ := on.IsDir(dir); dir == stream || !isDir { // whoever reads it next meets the error
 		return false
 	}
-	history, err := bitcask.ReadBackups(dir, &bitcask.Options{FS: on.FS})
+	history, err := engine.ReadBackups(dir, &engine.Options{FS: on.FS})
 	return history != nil || err != nil
 }
 
 func readContinuous(on *cli.Computer, dir string) (*continuous, error) {
 	h := &continuous{fs: on.Disk(), dir: dir}
-	history, err := bitcask.ReadBackups(dir, &bitcask.Options{FS: on.FS})
+	history, err := engine.ReadBackups(dir, &engine.Options{FS: on.FS})
 	if history == nil {
 		return h, err
 	}

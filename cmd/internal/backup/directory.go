@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/data/entrylog"
 )
@@ -19,10 +19,10 @@ type directory struct {
 	follow bool
 	say    func(format string, args ...any)
 
-	locked *bitcask.BackupDir // nil before open
-	log    logWriter          // without follow, it only knows where the log ends
-	damage error              // of the last base, as prune has found it
-	torn   bool               // open has found damage in the last log file
+	locked *engine.BackupDir // nil before open
+	log    logWriter         // without follow, it only knows where the log ends
+	damage error             // of the last base, as prune has found it
+	torn   bool              // open has found damage in the last log file
 }
 
 // open locks the directory, and finds the end of its log.
@@ -31,7 +31,7 @@ func (d *directory) open() (err error) {
 	if d.follow {
 		holder += " --follow"
 	}
-	locked, err := bitcask.OpenBackupDir(d.dir, holder, &bitcask.Options{FS: d.on.FS, BackupKeep: d.keep})
+	locked, err := engine.OpenBackupDir(d.dir, holder, &engine.Options{FS: d.on.FS, BackupKeep: d.keep})
 	if err != nil {
 		return err
 	}
@@ -54,7 +54,7 @@ func (d *directory) open() (err error) {
 
 func (d *directory) join(_ context.Context, g greeting) error {
 	err := d.locked.Join(g.ClusterID)
-	if errors.Is(err, bitcask.ErrNotEmpty) {
+	if errors.Is(err, engine.ErrNotEmpty) {
 		return refusal(err.Error())
 	}
 	return local(err)
@@ -89,10 +89,10 @@ func (d *directory) prune(ctx context.Context) error {
 		}
 	}
 	switch err := d.locked.Prune(ctx, time.Now()); {
-	case errors.Is(err, bitcask.ErrCorrupt):
+	case errors.Is(err, engine.ErrCorrupt):
 		d.damage = err
 		return err
-	case errors.Is(err, bitcask.ErrNotEmpty): // somebody has written to a base
+	case errors.Is(err, engine.ErrNotEmpty): // somebody has written to a base
 		return err
 	case err != nil:
 		return local(err)
@@ -117,7 +117,7 @@ func (d *directory) newest() (_ base, restorable bool, _ error) {
 }
 
 func (d *directory) addBase(ctx context.Context, s *source, millis int64) (result, error) {
-	r, err := s.copy(ctx, func(remote *bitcask.RemoteCheckpoint) (bitcask.BackupReport, error) {
+	r, err := s.copy(ctx, func(remote *engine.RemoteCheckpoint) (engine.BackupReport, error) {
 		return d.locked.Add(ctx, remote, time.UnixMilli(millis))
 	})
 	if err != nil {
@@ -129,7 +129,7 @@ func (d *directory) addBase(ctx context.Context, s *source, millis int64) (resul
 }
 
 // SayDamage tells of the damage that a backup has found in the generation before.
-func SayDamage(say func(string, ...any), dir string, r bitcask.BackupReport) {
+func SayDamage(say func(string, ...any), dir string, r engine.BackupReport) {
 	if r.DamagedSegments > 0 {
 		say(`%s had %s, which the new generation does not use; "raftcask inspect" shows which earlier ones are lost`, dir, cli.Counted(r.DamagedSegments, "damaged file"))
 	}

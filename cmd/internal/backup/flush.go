@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/data/entrylog"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
@@ -37,7 +37,7 @@ type flushFinder struct {
 func (ff *flushFinder) look(r entrylog.Record) {
 	var databases []keyspace.Scope
 	cleared, deleted, e := false, 0, entryOf(r)
-	_, _, _ = e.Changes(func(c bitcask.Change) { // a node has decoded the same bytes
+	_, _, _ = e.Changes(func(c engine.Change) { // a node has decoded the same bytes
 		db, _, ofClient := keyspace.SplitDatabase(c.Key)
 		if scope, isSign := keyspace.ScopeOfSign(c.Key); isSign && !slices.Contains(databases, scope) {
 			databases = append(databases, scope)

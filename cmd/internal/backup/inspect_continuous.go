@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cmd/internal/backup/bucket"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/data/entrylog"
@@ -53,15 +53,15 @@ func inspectDirectory(ctx context.Context, dir string, since *target) (contents,
 
 // surveyAll verifies the bases too, and lists only the moments of those without damage.
 func (h *continuous) surveyAll(ctx context.Context) (c contents, err error) {
-	var report bitcask.VerifyReport
+	var report engine.VerifyReport
 	if len(h.bases) > 0 {
-		if report, err = bitcask.Verify(ctx, h.dir, quiet(ctx)); err != nil {
+		if report, err = engine.Verify(ctx, h.dir, quiet(ctx)); err != nil {
 			return c, err
 		}
 	}
 	whole := *h
 	whole.bases = slices.DeleteFunc(slices.Clone(h.bases), func(b base) bool {
-		return slices.ContainsFunc(report.Damage, func(d bitcask.Damage) bool { return strings.HasPrefix(d.File, h.path(b.name())) })
+		return slices.ContainsFunc(report.Damage, func(d engine.Damage) bool { return strings.HasPrefix(d.File, h.path(b.name())) })
 	})
 	if c, err = whole.survey(ctx, h.scan); err != nil {
 		return c, err

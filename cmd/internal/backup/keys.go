@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/propose"
@@ -208,7 +208,7 @@ func reach(ctx context.Context, c *cli.Connection) error {
 }
 
 // evaluate runs a read on a store.
-func evaluate(store *bitcask.Store, db int, words []any) command.Reply {
+func evaluate(store *engine.Store, db int, words []any) command.Reply {
 	args := make([][]byte, len(words))
 	for i, word := range words {
 		args[i] = fmt.Append(nil, word)

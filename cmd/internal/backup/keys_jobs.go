@@ -9,7 +9,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/propose"
 	"github.com/raftcask/raftcask/cmd/internal/redismove"
 	"github.com/raftcask/raftcask/command"
@@ -19,13 +19,13 @@ import (
 
 // openWithJobs opens the temporary copy of a backup for reading, with the jobs back in their lists.
 // lost has the jobs that could not return.
-func openWithJobs(ctx context.Context, dir string, options *bitcask.Options) (store *bitcask.Store, lost []redismove.LostJob, err error) {
-	store, err = bitcask.OpenReadOnly(dir, options)
+func openWithJobs(ctx context.Context, dir string, options *engine.Options) (store *engine.Store, lost []redismove.LostJob, err error) {
+	store, err = engine.OpenReadOnly(dir, options)
 	if err != nil {
 		return nil, nil, err
 	}
 	versions := map[string]uint64{}
-	err = store.Keys([]byte(keyspace.Deliveries), func(key []byte, it bitcask.Item) error {
+	err = store.Keys([]byte(keyspace.Deliveries), func(key []byte, it engine.Item) error {
 		versions[string(key)] = it.Version
 		return nil
 	})
@@ -38,7 +38,7 @@ func openWithJobs(ctx context.Context, dir string, options *bitcask.Options) (st
 	if lost, err = returnJobs(ctx, dir, redeliver.ReturnAll(versions)); err != nil {
 		return nil, nil, fmt.Errorf("return the unconfirmed jobs to their queues: %w", err)
 	}
-	store, err = bitcask.OpenReadOnly(dir, options)
+	store, err = engine.OpenReadOnly(dir, options)
 	return store, lost, err
 }
 
@@ -46,11 +46,11 @@ func openWithJobs(ctx context.Context, dir string, options *bitcask.Options) (st
 // restore of the other keys.
 func returnJobs(ctx context.Context, dir string, calls []command.Call) (lost []redismove.LostJob, _ error) {
 	options := quiet(ctx)
-	options.Durability = bitcask.Never
-	options.Merge = bitcask.MergePolicy{Disabled: true, ReserveBytes: -1}
+	options.Durability = engine.Never
+	options.Merge = engine.MergePolicy{Disabled: true, ReserveBytes: -1}
 	options.MaxValueBytes = 64 << 20 // the most that the engine allows
 	options.Now = func() time.Time { return time.UnixMilli(0) }
-	store, err := bitcask.OpenContext(ctx, dir, options)
+	store, err := engine.OpenContext(ctx, dir, options)
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +74,7 @@ func returnJobs(ctx context.Context, dir string, calls []command.Call) (lost []r
 // directTx writes straight to a store that nobody else uses.
 type directTx struct {
 	*propose.ReadTx
-	store *bitcask.Store
+	store *engine.Store
 	err   error // of the first write that has failed
 }
 
@@ -82,7 +82,7 @@ type directTx struct {
 func (tx *directTx) HoldMoment() {}
 
 func (tx *directTx) Write(key, value []byte, expireAt int64, kind keyspace.Kind) error {
-	var b bitcask.Batch
+	var b engine.Batch
 	err := b.PutKind(key, value, expireAt, kind)
 	tx.err = cmp.Or(tx.err, err, tx.store.Write(&b))
 	return tx.err

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/command"
 )
 
@@ -19,7 +19,7 @@ func (m Moment) String() string { return fmt.Sprintf("revision %d at %s", m.Revi
 
 // MomentOf returns the moment of a store's last applied entry, or of a later one in its log. An
 // entry without data has the time of the last write before it.
-func MomentOf(store *bitcask.Store, index uint64) (Moment, error) {
+func MomentOf(store *engine.Store, index uint64) (Moment, error) {
 	millis := store.LoggedTime()
 	applied, _ := store.Applied()
 	first := max(applied+1, store.FirstIndex()) // a snapshot may have replaced entries without data
@@ -28,7 +28,7 @@ func MomentOf(store *bitcask.Store, index uint64) (Moment, error) {
 		if err != nil {
 			return Moment{}, fmt.Errorf("read entry %d: %w", i, err)
 		}
-		written, valid, err := entry.Changes(func(bitcask.Change) {})
+		written, valid, err := entry.Changes(func(engine.Change) {})
 		if err != nil {
 			return Moment{}, fmt.Errorf("parse entry %d: %w", i, err)
 		}
@@ -42,9 +42,9 @@ func MomentOf(store *bitcask.Store, index uint64) (Moment, error) {
 }
 
 // ClockCorrection returns how far the time of day is ahead of the cluster's clock, in ms.
-func ClockCorrection(s *bitcask.Store) (int64, error) {
+func ClockCorrection(s *engine.Store) (int64, error) {
 	value, err := s.Get(command.ClockKey)
-	if errors.Is(err, bitcask.ErrNotFound) {
+	if errors.Is(err, engine.ErrNotFound) {
 		return 0, nil
 	}
 	ms, _ := command.ParseInt(value) // 0 if an embedded store uses this key for something else

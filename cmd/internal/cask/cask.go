@@ -19,7 +19,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
@@ -50,10 +50,10 @@ type options struct {
 }
 
 // engine returns the options for reading a store.
-func (o *options) engine(cmd *cobra.Command) *bitcask.Options {
+func (o *options) engine(cmd *cobra.Command) *engine.Options {
 	handler := slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn})
 	now := func() time.Time { return time.Now().Add(-time.Duration(o.correction.Load()) * time.Millisecond) }
-	return &bitcask.Options{FS: cli.ComputerOf(cmd.Context()).FS, Logger: slog.New(handler), Now: now, BackupKeep: o.keep}
+	return &engine.Options{FS: cli.ComputerOf(cmd.Context()).FS, Logger: slog.New(handler), Now: now, BackupKeep: o.keep}
 }
 
 // nodeNotes is how long open waits for a node to record that its newest entries are committed.
@@ -76,10 +76,10 @@ func (w *noteWait) over() bool {
 // open opens a store for reading. If a node uses the store, the files may not show yet that the
 // newest entries are committed. open waits until they do. If they never do, because the node was
 // killed or has no majority, open omits these entries, and the command exits with 1.
-func (o *options) open(cmd *cobra.Command, dir string) (*bitcask.Store, error) {
+func (o *options) open(cmd *cobra.Command, dir string) (*engine.Store, error) {
 	var wait noteWait
 	for last := uint64(0); ; {
-		s, err := bitcask.OpenReadOnly(dir, o.engine(cmd))
+		s, err := engine.OpenReadOnly(dir, o.engine(cmd))
 		if err != nil {
 			return nil, err
 		}
@@ -132,7 +132,7 @@ func newCommand(use, short, long string, run runner) *cobra.Command {
 
 // onStore turns a function that reads a store into a runner. The first argument of the command
 // names the store's directory.
-func onStore(run func(cmd *cobra.Command, dir string, s *bitcask.Store, args []string) (cli.Result, error)) runner {
+func onStore(run func(cmd *cobra.Command, dir string, s *engine.Store, args []string) (cli.Result, error)) runner {
 	return func(cmd *cobra.Command, o *options, args []string) (cli.Result, bool, error) {
 		dir, err := find(cmd.Context(), args[0])
 		if err != nil {
@@ -148,7 +148,7 @@ func onStore(run func(cmd *cobra.Command, dir string, s *bitcask.Store, args []s
 	}
 }
 
-func printDamage(w io.Writer, list []bitcask.Damage) error {
+func printDamage(w io.Writer, list []engine.Damage) error {
 	for _, d := range list {
 		size := ""
 		if d.Bytes > 0 {

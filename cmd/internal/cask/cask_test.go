@@ -13,16 +13,16 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // filledCask makes a store of some segments and returns it open.
-func filledCask(t *testing.T, dir string) *bitcask.Store {
+func filledCask(t *testing.T, dir string) *engine.Store {
 	t.Helper()
-	s, err := bitcask.Open(dir, &bitcask.Options{SegmentBytes: 4096, Merge: bitcask.MergePolicy{Disabled: true}})
+	s, err := engine.Open(dir, &engine.Options{SegmentBytes: 4096, Merge: engine.MergePolicy{Disabled: true}})
 	must(t, err)
 	for i := range 50 {
 		must(t, s.Put(fmt.Appendf(nil, "key-%02d", i), []byte(strings.Repeat("value ", 30))))
@@ -31,7 +31,7 @@ func filledCask(t *testing.T, dir string) *bitcask.Store {
 	return s
 }
 
-func closeCask(t *testing.T, s *bitcask.Store) {
+func closeCask(t *testing.T, s *engine.Store) {
 	t.Helper()
 	must(t, s.Merge(t.Context())) // a merge writes hint files
 	must(t, s.Close())
@@ -67,7 +67,7 @@ func TestCaskCommandsReadAnOpenStoreAndAClosedOne(t *testing.T) {
 		t.Errorf("dump prints %q", out)
 	}
 	first, _, _ := strings.Cut(run(t, cli.ExitDone, "dump --output json "+dir), "\n")
-	var record bitcask.DumpRecord
+	var record engine.DumpRecord
 	must(t, json.Unmarshal([]byte(first), &record))
 	if record.Op != "put" || string(record.Key) != "key-00" || string(record.Value) != strings.Repeat("value ", 30) || record.Index != 1 {
 		t.Errorf("the first record is %+v", record)
@@ -106,7 +106,7 @@ func TestCaskVerifyNamesDamage(t *testing.T) {
 		run(t, cli.ExitFailed, "dump "+dir, "00000001.seg:64 damage: ")
 		_ = s.Close() // the second round reads a closed store
 	}
-	var report bitcask.VerifyReport
+	var report engine.VerifyReport
 	runJSON(t, cli.ExitFailed, "verify "+dir, &report)
 	if len(report.Damage) != 1 || report.Damage[0].File != segment || report.Damage[0].Offset != 64 {
 		t.Errorf("%+v", report)
@@ -179,14 +179,14 @@ func TestCaskSaysWhereItLooked(t *testing.T) {
 // these entries out, counts them, and exits with 1.
 func TestCaskBackupOfAnIdleNodeHasWhatItAcknowledgedLast(t *testing.T) {
 	dir := t.TempDir()
-	s, err := bitcask.Open(dir, &bitcask.Options{Replicated: true, Logger: slog.New(slog.DiscardHandler)})
+	s, err := engine.Open(dir, &engine.Options{Replicated: true, Logger: slog.New(slog.DiscardHandler)})
 	must(t, err)
 	defer closeCask(t, s)
 	for i, warning := range []string{"", "entries after entry 1 (1 in all) are left out"} {
-		var b bitcask.Batch
+		var b engine.Batch
 		b.Reset(1, 0)
 		must(t, b.Put(fmt.Append(nil, "key-", i), []byte("v"), 0))
-		must(t, s.Append([]bitcask.Entry{{Index: uint64(i + 1), Term: 1, Data: b.Detach()}}))
+		must(t, s.Append([]engine.Entry{{Index: uint64(i + 1), Term: 1, Data: b.Detach()}}))
 		must(t, s.Commit(1))
 		code, stdout, stderr := raftcask(t, "backup "+dir+" "+t.TempDir()+"/backup")
 		if code != []int{cli.ExitDone, cli.ExitFailed}[i] || !strings.Contains(stdout, "up to entry 1:") || !strings.Contains(stderr, warning) || (stderr == "") != (warning == "") {
@@ -247,7 +247,7 @@ func raftcask(t *testing.T, args string) (code int, stdout, stderr string) {
 // TestDumpShowsLiveKeysAfterClocksWereSet: the time of day is an hour ahead of the cluster's clock.
 func TestDumpShowsLiveKeysAfterClocksWereSet(t *testing.T) {
 	dir := t.TempDir()
-	s, err := bitcask.Open(dir, &bitcask.Options{Now: func() time.Time { return time.Now().Add(-time.Hour) }})
+	s, err := engine.Open(dir, &engine.Options{Now: func() time.Time { return time.Now().Add(-time.Hour) }})
 	must(t, err)
 	must(t, s.Put(command.ClockKey, []byte("3600000")))
 	must(t, s.PutWithTTL([]byte("session"), []byte("v"), 30*time.Minute))

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cmd/internal/backup"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/paths"
@@ -38,7 +38,7 @@ whether its last entries are committed, they are left out, and the exit code is 
 	return cmd
 }
 
-func backUp(cmd *cobra.Command, src string, s *bitcask.Store, args []string) (cli.Result, error) {
+func backUp(cmd *cobra.Command, src string, s *engine.Store, args []string) (cli.Result, error) {
 	dst, stderr := args[1], cmd.ErrOrStderr()
 	report, err := s.Backup(cmd.Context(), dst)
 	if err != nil {
@@ -67,7 +67,7 @@ func backUp(cmd *cobra.Command, src string, s *bitcask.Store, args []string) (cl
 }
 
 // lastWrite returns the time of day of the last entry in a node's store, or "" if it has none.
-func lastWrite(s *bitcask.Store) (string, error) {
+func lastWrite(s *engine.Store) (string, error) {
 	ms := s.LoggedTime()
 	if ms <= 0 {
 		return "", nil
@@ -93,7 +93,7 @@ nothing: the node gets its data from the others.`, func(cmd *cobra.Command, o *o
 				return nil, false, err
 			}
 		}
-		report, err := bitcask.Restore(cmd.Context(), src, args[1], o.engine(cmd))
+		report, err := engine.Restore(cmd.Context(), src, args[1], o.engine(cmd))
 		if err == nil && report.Term > 0 {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: this is the backup of a node, but %s is now an embedded store, from which no node starts; to make a node, run: raftcask restore %s NEW-DIR\n",
 				args[1], paths.ShellWord(args[0]))
@@ -109,7 +109,7 @@ type copied struct {
 	verb string
 	Src  string `json:"src"`
 	Dst  string `json:"dst"`
-	bitcask.BackupReport
+	engine.BackupReport
 	// The following are set only by the backup of a node.
 	LastWrite   string `json:"last_write,omitempty"`
 	NodeStopped bool   `json:"node_stopped,omitempty"`
@@ -139,7 +139,7 @@ If anything was lost, or is in doubt, the exit code is 1. SRC is not changed.
 		if err != nil {
 			return nil, false, err
 		}
-		report, err := bitcask.Salvage(cmd.Context(), src, args[1], o.engine(cmd))
+		report, err := engine.Salvage(cmd.Context(), src, args[1], o.engine(cmd))
 		return salvaged{src, args[1], report}, report.Whole(), err
 	})
 }
@@ -147,7 +147,7 @@ If anything was lost, or is in doubt, the exit code is 1. SRC is not changed.
 type salvaged struct {
 	Src string `json:"src"`
 	Dst string `json:"dst"`
-	bitcask.SalvageReport
+	engine.SalvageReport
 }
 
 func (s salvaged) WriteText(w io.Writer) error {

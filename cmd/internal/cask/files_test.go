@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cmd/internal/backup"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
@@ -126,9 +126,9 @@ func TestNoDirectoryIsNamedAfterAURL(t *testing.T) {
 }
 
 // openNodeStore opens the store of a node as the node does.
-func openNodeStore(t *testing.T, node string) *bitcask.Store {
+func openNodeStore(t *testing.T, node string) *engine.Store {
 	t.Helper()
-	s, err := bitcask.Open(filepath.Join(datadir.Group(node), "cask"), &bitcask.Options{Replicated: true, Logger: slog.New(slog.DiscardHandler)})
+	s, err := engine.Open(filepath.Join(datadir.Group(node), "cask"), &engine.Options{Replicated: true, Logger: slog.New(slog.DiscardHandler)})
 	must(t, err)
 	return s
 }
@@ -137,10 +137,10 @@ func TestBackupOfAStoppedNodeSaysHowOldItIs(t *testing.T) {
 	node, r := clusterOfOne(t)
 	backup := t.TempDir()
 	s := openNodeStore(t, node)
-	var b bitcask.Batch
+	var b engine.Batch
 	b.Reset(r.Term, 4102444800_000)
 	must(t, b.Put([]byte("k"), []byte("v"), 0))
-	must(t, s.Append([]bitcask.Entry{{Index: r.Last + 1, Term: r.Term, Data: b.Detach()}}))
+	must(t, s.Append([]engine.Entry{{Index: r.Last + 1, Term: r.Term, Data: b.Detach()}}))
 	must(t, s.Commit(r.Last+1))
 	run(t, cli.ExitDone, "backup "+node+" "+backup, "last write 2100-01-01T00:00:00Z")
 	must(t, s.Close())
@@ -160,7 +160,7 @@ func TestBarrierAtTheEndOfTheLogIsNoLostWrite(t *testing.T) {
 	s := openNodeStore(t, node)
 	defer closeCask(t, s)
 	const barrier = 4 // raft.LogBarrier
-	must(t, s.Append([]bitcask.Entry{{Index: r.Last + 1, Term: r.Term, Kind: barrier}}))
+	must(t, s.Append([]engine.Entry{{Index: r.Last + 1, Term: r.Term, Kind: barrier}}))
 	run(t, cli.ExitDone, "backup "+node+" "+t.TempDir()) // run fails on any warning
 	run(t, cli.ExitDone, "salvage "+node+" "+t.TempDir())
 }

@@ -12,7 +12,7 @@ import (
 	"sort"
 	"strings"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/paths"
@@ -60,7 +60,7 @@ func refuseFork(ctx context.Context, dirs []*datadir.Recovery) error {
 		return err
 	}
 	for _, h := range histories {
-		err := withStore(ctx, h.Dirs[0], func(s *bitcask.Store) error { return h.describe(ctx, s, histories) })
+		err := withStore(ctx, h.Dirs[0], func(s *engine.Store) error { return h.describe(ctx, s, histories) })
 		if err != nil {
 			return err
 		}
@@ -74,7 +74,7 @@ func findHistories(ctx context.Context, dirs []*datadir.Recovery) (histories []*
 	points := map[*datadir.Recovery]map[uint64]fsm.Point{}
 	for _, dir := range dirs {
 		points[dir] = map[uint64]fsm.Point{}
-		err := withStore(ctx, dir.Dir, func(s *bitcask.Store) error {
+		err := withStore(ctx, dir.Dir, func(s *engine.Store) error {
 			log := fsm.NewLogStore(s)
 			for _, other := range dirs {
 				points[dir][other.Applied] = log.Point(other.Applied)
@@ -105,10 +105,10 @@ func differ(a, b fsm.Point) bool {
 }
 
 // withStore opens the store of a stopped node. A read-only view would lack the list of its terms.
-func withStore(ctx context.Context, dir string, use func(*bitcask.Store) error) error {
-	s, err := bitcask.OpenContext(ctx, filepath.Join(datadir.Group(dir), "cask"), &bitcask.Options{
+func withStore(ctx context.Context, dir string, use func(*engine.Store) error) error {
+	s, err := engine.OpenContext(ctx, filepath.Join(datadir.Group(dir), "cask"), &engine.Options{
 		FS: asOwner(cli.ComputerOf(ctx), dir), Replicated: true, Logger: slog.New(slog.DiscardHandler),
-		Merge: bitcask.MergePolicy{Disabled: true}, Scrub: bitcask.ScrubPolicy{Disabled: true},
+		Merge: engine.MergePolicy{Disabled: true}, Scrub: engine.ScrubPolicy{Disabled: true},
 	})
 	if err != nil {
 		return fmt.Errorf("recover %s: %w", dir, err)
@@ -117,13 +117,13 @@ func withStore(ctx context.Context, dir string, use func(*bitcask.Store) error) 
 }
 
 // describe finds out what is lost with this history, whose newest store is s.
-func (h *history) describe(ctx context.Context, s *bitcask.Store, all []*history) (err error) {
+func (h *history) describe(ctx context.Context, s *engine.Store, all []*history) (err error) {
 	h.Shared = h.Last
 	for _, other := range all {
 		if other == h {
 			continue
 		}
-		err := withStore(ctx, other.Dirs[0], func(theirs *bitcask.Store) error {
+		err := withStore(ctx, other.Dirs[0], func(theirs *engine.Store) error {
 			h.Shared = lastShared(fsm.NewLogStore(s), fsm.NewLogStore(theirs), min(h.Shared, other.Last))
 			return nil
 		})
@@ -147,10 +147,10 @@ func lastShared(a, b *fsm.LogStore, last uint64) uint64 {
 	return uint64(sort.Search(int(last), func(i int) bool { return differ(a.Point(uint64(i)+1), b.Point(uint64(i)+1)) }))
 }
 
-func (h *history) countKeys(s *bitcask.Store) {
+func (h *history) countKeys(s *engine.Store) {
 	const examples, exampleBytes = 5, 60
 	for cursor, more := uint64(0), true; more; more = cursor != 0 {
-		cursor = s.ScanKeys(cursor, 1024, func(stored []byte, it bitcask.Item) {
+		cursor = s.ScanKeys(cursor, 1024, func(stored []byte, it engine.Item) {
 			_, key, visible := keyspace.SplitDatabase(stored)
 			if !visible || it.Version <= h.Shared {
 				return

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cmd/internal/backup"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
@@ -36,7 +36,7 @@ func find(ctx context.Context, dir string) (string, error) {
 		return "", fmt.Errorf("%s is not a directory", dir)
 	}
 	if backup.HasGenerations(on, dir) {
-		history, err := bitcask.ReadBackups(dir, &bitcask.Options{FS: on.FS})
+		history, err := engine.ReadBackups(dir, &engine.Options{FS: on.FS})
 		if history != nil && len(history.Logs) > 0 {
 			return "", fmt.Errorf(`%s is a continuous backup, not a store: "raftcask inspect %s" checks it, and shows what it holds`, dir, paths.ShellWord(dir))
 		}

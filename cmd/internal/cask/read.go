@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cmd/internal/backup"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
@@ -29,7 +29,7 @@ key, and makes the exit code 1. Nothing is changed.`, func(cmd *cobra.Command, o
 		if err != nil {
 			return nil, false, err
 		}
-		report, err := bitcask.Verify(cmd.Context(), dir, o.engine(cmd))
+		report, err := engine.Verify(cmd.Context(), dir, o.engine(cmd))
 		v := verified{Dir: dir, VerifyReport: report}
 		if err == nil && len(report.Damage) == 0 && report.HasCollections {
 			v.Collections, err = checkCollections(dir, o.engine(cmd))
@@ -38,8 +38,8 @@ key, and makes the exit code 1. Nothing is changed.`, func(cmd *cobra.Command, o
 	})
 }
 
-func checkCollections(dir string, options *bitcask.Options) (problems []string, err error) {
-	s, err := bitcask.OpenReadOnly(dir, options)
+func checkCollections(dir string, options *engine.Options) (problems []string, err error) {
+	s, err := engine.OpenReadOnly(dir, options)
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +49,7 @@ func checkCollections(dir string, options *bitcask.Options) (problems []string, 
 
 type verified struct {
 	Dir string `json:"dir"`
-	bitcask.VerifyReport
+	engine.VerifyReport
 	Collections []string `json:"collections,omitempty"` // what is wrong with them
 }
 
@@ -69,7 +69,7 @@ func (v verified) WriteText(w io.Writer) error {
 }
 
 func newStats() *cobra.Command {
-	return newCommand("stats DIR", "Show how much a store holds and how much of it is garbage", "", onStore(func(_ *cobra.Command, dir string, s *bitcask.Store, _ []string) (cli.Result, error) {
+	return newCommand("stats DIR", "Show how much a store holds and how much of it is garbage", "", onStore(func(_ *cobra.Command, dir string, s *engine.Store, _ []string) (cli.Result, error) {
 		return statsOf(dir, s), nil
 	}))
 }
@@ -88,7 +88,7 @@ type stats struct {
 	AppliedTerm    uint64 `json:"applied_term"`
 }
 
-func statsOf(dir string, s *bitcask.Store) stats {
+func statsOf(dir string, s *engine.Store) stats {
 	st := s.Stats()
 	index, term := s.Applied()
 	return stats{
@@ -135,7 +135,7 @@ values in base64. Damage is printed as a line too, and makes the exit code 1.`,
 			if live {
 				err = d.live(cmd, &o, dir)
 			} else {
-				err = bitcask.Dump(cmd.Context(), dir, o.engine(cmd), d.record)
+				err = engine.Dump(cmd.Context(), dir, o.engine(cmd), d.record)
 			}
 			if err = errors.Join(err, out.Flush()); err == nil && (d.damaged || o.incomplete) {
 				err = cli.ErrReported
@@ -158,7 +158,7 @@ type dumper struct {
 // dumpedValueBytes is how much of a value is shown as text.
 const dumpedValueBytes = 80
 
-func (d *dumper) record(r *bitcask.DumpRecord) error {
+func (d *dumper) record(r *engine.DumpRecord) error {
 	d.damaged = d.damaged || r.Op == "damage"
 	if d.json {
 		return json.NewEncoder(d.out).Encode(r)
@@ -218,7 +218,7 @@ func (d *dumper) live(cmd *cobra.Command, o *options, dir string) error {
 	err = s.Scan(nil, func(key, value []byte) error { return d.liveKey(rule, liveRecord{Key: key, Value: value}) })
 	now := s.Now()
 	for cursor, more := uint64(0), true; more && err == nil; more = cursor != 0 {
-		cursor = s.ScanKeys(cursor, 1000, func(key []byte, it bitcask.Item) {
+		cursor = s.ScanKeys(cursor, 1000, func(key []byte, it engine.Item) {
 			if err == nil && it.Kind.Collection() && !it.Kind.IsString() && !it.Expired(now) {
 				err = d.liveKey(rule, liveRecord{Key: key, Type: it.Kind.String()})
 			}
@@ -253,7 +253,7 @@ func (d *dumper) liveKey(rule keyspace.Rule, r liveRecord) error {
 func newDigest() *cobra.Command {
 	return newCommand("digest DIR", "Print a checksum of a store's contents, to compare it with another store", `Print a checksum of the key, value, version and expiry of every key, and the last entry
 that is included. Nodes of one cluster, and backups of them, have equal checksums at the
-same entry. A running node returns its own: redis-cli -p 7379 RAFTCASK DIGEST.`, onStore(func(_ *cobra.Command, dir string, s *bitcask.Store, _ []string) (cli.Result, error) {
+same entry. A running node returns its own: redis-cli -p 7379 RAFTCASK DIGEST.`, onStore(func(_ *cobra.Command, dir string, s *engine.Store, _ []string) (cli.Result, error) {
 		d, err := s.Digest()
 		return digest{dir, d}, err
 	}))
@@ -261,7 +261,7 @@ same entry. A running node returns its own: redis-cli -p 7379 RAFTCASK DIGEST.`,
 
 type digest struct {
 	Dir string `json:"dir"`
-	bitcask.Digest
+	engine.Digest
 }
 
 func (d digest) WriteText(w io.Writer) error {

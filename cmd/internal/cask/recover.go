@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cmd/internal/backup"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
@@ -110,7 +110,7 @@ func planRecovery(ctx context.Context, dirs []string) (*recoveryResult, error) {
 	here := make(map[string]string)
 	for _, dir := range dirs {
 		found, err := directories(ctx).Inspect(dir)
-		if errors.Is(err, bitcask.ErrCorrupt) {
+		if errors.Is(err, engine.ErrCorrupt) {
 			return nil, fmt.Errorf("recover %s: %w. %s", dir, err, damageAdvice(dir))
 		}
 		if err != nil {
@@ -143,7 +143,7 @@ func planRecovery(ctx context.Context, dirs []string) (*recoveryResult, error) {
 	if err := refuseDamage(ctx, r.Chosen.Dir); err != nil {
 		return nil, err
 	}
-	return r, withStore(ctx, r.Chosen.Dir, func(s *bitcask.Store) (err error) {
+	return r, withStore(ctx, r.Chosen.Dir, func(s *engine.Store) (err error) {
 		r.Moment, err = backup.MomentOf(s, r.Chosen.Last)
 		return err
 	})
@@ -188,11 +188,11 @@ func refuseDamage(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	report, err := bitcask.Verify(ctx, cask, &bitcask.Options{FS: cli.ComputerOf(ctx).FS})
+	report, err := engine.Verify(ctx, cask, &engine.Options{FS: cli.ComputerOf(ctx).FS})
 	if err != nil {
 		return err
 	}
-	lost := slices.DeleteFunc(report.Damage, func(d bitcask.Damage) bool { return filepath.Ext(d.File) == ".hint" }) // hint files can be made again
+	lost := slices.DeleteFunc(report.Damage, func(d engine.Damage) bool { return filepath.Ext(d.File) == ".hint" }) // hint files can be made again
 	if len(lost) == 0 {
 		return nil
 	}

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/datadir"
 )
 
@@ -96,7 +96,7 @@ func TestRecoveryRepeatedKeepsItsChoice(t *testing.T) {
 func clusterOfOne(t *testing.T) (dir string, voter *datadir.Recovery) {
 	t.Helper()
 	backup, dir := t.TempDir(), filepath.Join(t.TempDir(), "n1")
-	s, err := bitcask.Open(backup, nil)
+	s, err := engine.Open(backup, nil)
 	must(t, err)
 	must(t, s.Put([]byte("k"), []byte("the value")))
 	must(t, s.Close())

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
@@ -18,7 +18,7 @@ const (
 
 // listQueues answers RAFTCASK QUEUES prefix count [after-key]. The count includes expired keys,
 // which are left out, so a page may be short although more follow.
-func listQueues(store *bitcask.Store, db int, args [][]byte) command.Reply {
+func listQueues(store *engine.Store, db int, args [][]byte) command.Reply {
 	if len(args) > 3 {
 		return command.WrongArgs("raftcask|queues")
 	}
@@ -34,26 +34,26 @@ func listQueues(store *bitcask.Store, db int, args [][]byte) command.Reply {
 	var queues []command.Reply
 	var last []byte
 	next, room, now := command.Nil(), maxQueueBytes, store.Now()
-	moment, err := store.WalkQueues(from, func(stored []byte, it bitcask.Item) bitcask.Step {
+	moment, err := store.WalkQueues(from, func(stored []byte, it engine.Item) engine.Step {
 		switch {
 		case !bytes.HasPrefix(stored, prefix):
-			return bitcask.Step{Stop: true}
+			return engine.Step{Stop: true}
 		case db == 0 && keyspace.Reserved(stored): // the other databases
 			above := []byte(keyspace.Prefix)
 			above[len(above)-1]++
-			return bitcask.Step{Seek: above}
+			return engine.Step{Seek: above}
 		case left == 0 || room < 0:
 			next = command.Bulk(last)
-			return bitcask.Step{Stop: true}
+			return engine.Step{Stop: true}
 		}
 		last = append([]byte{}, stored[len(prefix)-len(args[0]):]...)
 		left, room = left-1, room-len(last)
 		if !it.Expired(now) {
 			queues = append(queues, command.Array(command.Bulk(last), command.BulkString(it.Kind.String()), command.Int(int64(it.Version))))
 		}
-		return bitcask.Step{}
+		return engine.Step{}
 	})
-	if errors.Is(err, bitcask.ErrUnordered) {
+	if errors.Is(err, engine.ErrUnordered) {
 		err = command.ErrUnordered
 	}
 	if err != nil {

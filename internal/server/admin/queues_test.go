@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
@@ -28,7 +28,7 @@ func words(r command.Reply) (all []string) {
 }
 
 func TestQueuesAreListedByDatabaseAndFollowEveryWrite(t *testing.T) {
-	store, err := bitcask.Open(t.TempDir(), &bitcask.Options{Ordered: true, Durability: bitcask.Never})
+	store, err := engine.Open(t.TempDir(), &engine.Options{Ordered: true, Durability: engine.Never})
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -39,7 +39,7 @@ func TestQueuesAreListedByDatabaseAndFollowEveryWrite(t *testing.T) {
 	defer func() { must(store.Close()) }()
 	put := func(db int, key string, kind keyspace.Kind, expireAt int64) {
 		t.Helper()
-		var b bitcask.Batch
+		var b engine.Batch
 		must(b.PutKind(keyspace.InDatabase(db, []byte(key)), []byte("head"), expireAt, kind))
 		must(store.Write(&b))
 	}
@@ -77,7 +77,7 @@ func TestQueuesAreListedByDatabaseAndFollowEveryWrite(t *testing.T) {
 	put(0, "q:string", keyspace.List, 0)
 	must(store.Delete([]byte("q:b")))
 	check(0, "nil q:string list", "q:", "10")
-	var b bitcask.Batch
+	var b engine.Batch
 	b.DeleteAll()
 	must(store.Write(&b))
 	check(0, "nil", "", "10")

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
@@ -16,7 +16,7 @@ import (
 
 // TestCauseOfAnErrorSurvivesTheWayFromTheLeader also shows that a client's own text is no cause.
 func TestCauseOfAnErrorSurvivesTheWayFromTheLeader(t *testing.T) {
-	full := fmt.Errorf("%w: store entry 7: %w", cluster.ErrNotApplied, bitcask.ErrNoSpace)
+	full := fmt.Errorf("%w: store entry 7: %w", cluster.ErrNotApplied, engine.ErrNoSpace)
 	for _, c := range []struct {
 		reply command.Reply
 		want  command.Cause

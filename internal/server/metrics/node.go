@@ -7,7 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/sys/machine"
 )
 
@@ -27,7 +27,7 @@ func (s nodeCollector) Collect(to chan<- prometheus.Metric) {
 		to <- prometheus.MustNewConstMetric(describe(name, help, labels), kind, value)
 	}
 	node, clients, latest, disk := s.Node, s.Port.Stats(), s.View.Latest(), machine.SpaceOf(s.DataDir)
-	status, engine, counters := node.Status(context.Background()), node.Group().Store().Stats(), node.Group().Counters()
+	status, stats, counters := node.Status(context.Background()), node.Group().Store().Stats(), node.Group().Counters()
 	add(gauge, "connected_clients", "Connections on the RESP port.", nil, float64(clients.Clients))
 	add(gauge, "max_clients", "Limit for connections on the RESP port (--max-clients).", nil, float64(clients.MaxClients))
 	add(counter, "rejected_clients_total", "Connections on the RESP port refused because of --max-clients.", nil, float64(clients.Rejected))
@@ -85,26 +85,26 @@ func (s nodeCollector) Collect(to chan<- prometheus.Metric) {
 	add(gauge, "trash_records", "Parts of deleted collections that the leader has yet to remove. It returns to 0 by itself.", group, float64(census.Trash))
 	add(gauge, "flushed_keys", "Keys that FLUSHDB has deleted, and whose memory the leader has yet to free. It returns to 0 by itself.", group, float64(census.Stale))
 	add(gauge, "feature_level", "The feature level in this node's data.", group, float64(node.Group().Level()))
-	add(gauge, "segments", "Files of the store.", group, float64(engine.Segments))
-	add(gauge, "disk_bytes", "Bytes of the store's segments. Not included: hints, space allocated ahead (up to 20 MiB), the file RESERVE, which may be as large as a segment, and RESERVE-LOG.", group, float64(engine.DiskBytes))
-	add(gauge, "live_bytes", "Bytes of records that a read can reach.", group, float64(engine.LiveBytes))
-	add(gauge, "damaged_places", "Places in segments that merges or the scrub found damaged, and that are still there.", group, float64(len(engine.Damage)))
-	add(counter, "scrub_passes_total", "Whole passes of the scrub over the sealed segments.", group, float64(engine.ScrubPasses))
-	add(gauge, "dead_bytes", "Bytes that merges can reclaim.", group, float64(engine.DeadBytes))
-	add(gauge, "tombstone_bytes", "Bytes of deletes that must be kept for now.", group, float64(engine.TombstoneBytes))
-	add(gauge, "pinned_bytes", "Bytes of files that are kept for snapshots only.", group, float64(engine.PinnedBytes))
-	add(gauge, "keydir_bytes", "Memory of the index, outside the Go heap.", group, float64(engine.KeydirBytes))
-	add(gauge, "order_bytes", "Memory of the sorted indexes of keys and of expiry times. It is 0 while a node that has started is still sorting them.", group, float64(engine.OrderBytes))
+	add(gauge, "segments", "Files of the store.", group, float64(stats.Segments))
+	add(gauge, "disk_bytes", "Bytes of the store's segments. Not included: hints, space allocated ahead (up to 20 MiB), the file RESERVE, which may be as large as a segment, and RESERVE-LOG.", group, float64(stats.DiskBytes))
+	add(gauge, "live_bytes", "Bytes of records that a read can reach.", group, float64(stats.LiveBytes))
+	add(gauge, "damaged_places", "Places in segments that merges or the scrub found damaged, and that are still there.", group, float64(len(stats.Damage)))
+	add(counter, "scrub_passes_total", "Whole passes of the scrub over the sealed segments.", group, float64(stats.ScrubPasses))
+	add(gauge, "dead_bytes", "Bytes that merges can reclaim.", group, float64(stats.DeadBytes))
+	add(gauge, "tombstone_bytes", "Bytes of deletes that must be kept for now.", group, float64(stats.TombstoneBytes))
+	add(gauge, "pinned_bytes", "Bytes of files that are kept for snapshots only.", group, float64(stats.PinnedBytes))
+	add(gauge, "keydir_bytes", "Memory of the index, outside the Go heap.", group, float64(stats.KeydirBytes))
+	add(gauge, "order_bytes", "Memory of the sorted indexes of keys and of expiry times. It is 0 while a node that has started is still sorting them.", group, float64(stats.OrderBytes))
 	memory := node.Group().Memory()
 	add(gauge, "index_bytes", "Memory that the keys need, in the index and the sorted index. --max-memory limits it.", group, float64(memory.IndexBytes))
 	add(gauge, "max_memory_bytes", "This node's --max-memory; 0 means no limit.", group, float64(memory.MaxBytes))
 	add(gauge, "memory_full", "1 while the keys have reached the lowest --max-memory of a voter, so that writes that add keys are refused.", group, Truth(memory.Full))
-	add(gauge, "log_bytes", "Bytes of the log that are kept for replication.", group, float64(engine.LogBytes))
-	add(gauge, "log_first_index", "First entry of the log that is kept for replication.", group, float64(engine.LogFirst))
-	add(gauge, "pending_entries", "Log entries that are stored but not committed yet.", group, float64(engine.Pending))
-	add(counter, "merges_total", "Merges done.", group, float64(engine.Merges))
-	add(counter, "merged_bytes_total", "Bytes written by merges.", group, float64(engine.MergedBytes))
-	add(gauge, "disk_full", "1 while writes are refused because the disk is full.", group, Truth(engine.DiskFull))
+	add(gauge, "log_bytes", "Bytes of the log that are kept for replication.", group, float64(stats.LogBytes))
+	add(gauge, "log_first_index", "First entry of the log that is kept for replication.", group, float64(stats.LogFirst))
+	add(gauge, "pending_entries", "Log entries that are stored but not committed yet.", group, float64(stats.Pending))
+	add(counter, "merges_total", "Merges done.", group, float64(stats.Merges))
+	add(counter, "merged_bytes_total", "Bytes written by merges.", group, float64(stats.MergedBytes))
+	add(gauge, "disk_full", "1 while writes are refused because the disk is full.", group, Truth(stats.DiskFull))
 
 	silence := describe("peer_silence_seconds", "Time since this node last had an answer from a member.", group, "member")
 	behind := describe("peer_behind_entries", "Log entries that a member has not applied, as the leader counts them.", group, "member")
@@ -122,19 +122,19 @@ func (s nodeCollector) Collect(to chan<- prometheus.Metric) {
 	reads, writes := s.Port.BatchTimes()
 	to <- prometheus.MustNewConstHistogram(batches, reads.Count, reads.Seconds, reads.Buckets, "read")
 	to <- prometheus.MustNewConstHistogram(batches, writes.Count, writes.Seconds, writes.Buckets, "write")
-	add(gauge, "disk_reads_waiting", "Reads of values that wait for the disk now.", group, float64(engine.DiskWaits.Waiting))
-	add(counter, "disk_read_waits_total", "Reads that have waited for the disk, because the page cache lacked their value.", group, float64(engine.DiskWaits.Count))
-	add(counter, "disk_read_wait_seconds_total", "Time for which reads have waited for the disk.", group, engine.DiskWaits.Time.Seconds())
+	add(gauge, "disk_reads_waiting", "Reads of values that wait for the disk now.", group, float64(stats.DiskWaits.Waiting))
+	add(counter, "disk_read_waits_total", "Reads that have waited for the disk, because the page cache lacked their value.", group, float64(stats.DiskWaits.Count))
+	add(counter, "disk_read_wait_seconds_total", "Time for which reads have waited for the disk.", group, stats.DiskWaits.Time.Seconds())
 	own, _ := machine.OwnBytes()
 	add(gauge, "own_memory_bytes", "Resident memory without cached values, which the system can take back.", nil, float64(own))
-	buckets := make(map[float64]uint64, len(bitcask.SyncBuckets))
+	buckets := make(map[float64]uint64, len(engine.SyncBuckets))
 	sum := uint64(0)
-	for i, bound := range bitcask.SyncBuckets {
-		sum += engine.Syncs.Buckets[i]
+	for i, bound := range engine.SyncBuckets {
+		sum += stats.Syncs.Buckets[i]
 		buckets[bound] = sum
 	}
 	syncs := describe("log_sync_seconds", "Time of one sync of the log.", group)
-	to <- prometheus.MustNewConstHistogram(syncs, engine.Syncs.Count, engine.Syncs.Seconds, buckets)
+	to <- prometheus.MustNewConstHistogram(syncs, stats.Syncs.Count, stats.Syncs.Seconds, buckets)
 	info := describe("info", "Always 1; the labels identify the cluster, the node and its version.", nil, "version", "node", "cluster_id")
 	to <- prometheus.MustNewConstMetric(info, gauge, 1, s.Version, s.Name, node.ClusterID())
 }

@@ -7,15 +7,15 @@ var diskChanges = []change{
 		{"cluster/group.go", `s.readyTerm.Store(0)`, ``},
 	}},
 	// The members of a group are told that their writes are durable although the sync has failed.
-	{"group-ignores-its-sync", "bitcask TestFailedSyncFailsItsWholeGroup", `put \d: <nil>`, edits{
-		{"bitcask/write_group.go", `if w.err == nil {`, `if w == members[0] {`},
+	{"group-ignores-its-sync", "bitcask/engine TestFailedSyncFailsItsWholeGroup", `put \d: <nil>`, edits{
+		{"bitcask/engine/write_group.go", `if w.err == nil {`, `if w == members[0] {`},
 	}},
 	// A put whose copy into the mapped window has failed counts as written.
-	{"window-ignores-a-fault", "bitcask TestPutsGoOnWhenTheWindowFails", `frame header checksum`, edits{
-		{"bitcask/log_window.go", `return err == nil`, `return true`},
+	{"window-ignores-a-fault", "bitcask/engine TestPutsGoOnWhenTheWindowFails", `frame header checksum`, edits{
+		{"bitcask/engine/log_window.go", `return err == nil`, `return true`},
 	}},
 	// Without a free inode, Open takes the manifest for durable.
-	{"manifest-without-inodes", "bitcask TestWriteOnADiskWithoutInodesSurvivesAPowerLoss", `should be "the restart"`, edits{
+	{"manifest-without-inodes", "bitcask/engine TestWriteOnADiskWithoutInodesSurvivesAPowerLoss", `should be "the restart"`, edits{
 		{"bitcask/internal/disk/manifest.go", `err := changeName(fs, dir, spares); err != nil`, `err := changeName(fs, dir, nil); err != nil && false`},
 	}},
 	// The snapshot of a quiet node keeps the segments of deleted keys.
@@ -23,8 +23,8 @@ var diskChanges = []change{
 		{"cluster/group_snapshots.go", `stats.LogBytes < due && !pinning`, `stats.LogBytes < due`},
 	}},
 	// A full disk whose keys have all expired stays full.
-	{"expired-keys-fill-the-disk", "bitcask TestFullDiskMergesWhenDeletesHaveUsedUpTheirRoom", `deletes are still refused`, edits{
-		{"bitcask/merge.go", `m.makeRoom(s.ctx, m.worthNow())`, `m.makeRoom(s.ctx, worthOnFullDisk)`},
+	{"expired-keys-fill-the-disk", "bitcask/engine TestFullDiskMergesWhenDeletesHaveUsedUpTheirRoom", `deletes are still refused`, edits{
+		{"bitcask/engine/merge.go", `m.makeRoom(s.ctx, m.worthNow())`, `m.makeRoom(s.ctx, worthOnFullDisk)`},
 	}},
 	// After a failed sync of a merge, a node counts as healthy until the next write.
 	{"failed-sync-in-the-background", "cluster TestFailedSyncInTheBackgroundEndsAQuietNode", `goes on`, edits{
@@ -37,15 +37,15 @@ var diskChanges = []change{
 	}},
 	// Entries are acknowledged when they are written, and are never synced.
 	{"ack-before-sync", "tests/integration TestPowerCutOfAllNodesLosesNothingAcknowledged", `it has damaged data|has ended with exit code 1|was acknowledged`, edits{
-		{"bitcask/log_sync.go", `if err := seg.File.Sync(); err != nil {`, `if err := error(nil); err != nil {`},
+		{"bitcask/engine/log_sync.go", `if err := seg.File.Sync(); err != nil {`, `if err := error(nil); err != nil {`},
 	}},
 	// A snapshot that is sent unmerged lacks the index of the last clear, so it brings flushed keys
 	// back.
-	{"snapshot-forgets-clear", "bitcask TestFlushedKeyStaysDeletedInAnUnmergedSnapshot", `"old":"1"`, edits{
-		{"bitcask/checkpoint.go", `Cleared: point.cleared, Time: point.time,`, `Time: point.time,`},
+	{"snapshot-forgets-clear", "bitcask/engine TestFlushedKeyStaysDeletedInAnUnmergedSnapshot", `"old":"1"`, edits{
+		{"bitcask/engine/checkpoint.go", `Cleared: point.cleared, Time: point.time,`, `Time: point.time,`},
 	}},
 	// The directory is not synced after the manifest was replaced or a segment was created.
-	{"no-directory-sync", "bitcask TestCrashSoak", `soak_test.go.*(missing|does not exist|no such file|acknowledged|corrupt)`, edits{
+	{"no-directory-sync", "bitcask/engine TestCrashSoak", `soak_test.go.*(missing|does not exist|no such file|acknowledged|corrupt)`, edits{
 		{"bitcask/internal/disk/manifest.go", `if err := d.Sync(); err != nil {
 		return &SyncError{Err: fmt.Errorf("sync %s: %w", dir, err)}
 	}
@@ -74,7 +74,7 @@ var diskChanges = []change{
 		{"bitcask/internal/disk/manifest.go", `fs.SyncDir(up)`, `error(nil)`},
 	}},
 	// After a power loss, sealed segments take their preallocated space again.
-	{"seal-skips-its-sync", "bitcask TestSealedSegmentsWasteNoDiskAfterAPowerLoss", `bytes of the disk, but holds`, edits{
-		{"bitcask/log_append.go", `syncSegment(a.active, math.MaxInt64); err != nil`, `syncSegment(a.active, a.allocated); err != nil`},
+	{"seal-skips-its-sync", "bitcask/engine TestSealedSegmentsWasteNoDiskAfterAPowerLoss", `bytes of the disk, but holds`, edits{
+		{"bitcask/engine/log_append.go", `syncSegment(a.active, math.MaxInt64); err != nil`, `syncSegment(a.active, a.allocated); err != nil`},
 	}},
 }

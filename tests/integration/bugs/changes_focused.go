@@ -25,7 +25,7 @@ var focusedChanges = []change{
 	}},
 	// A sealed segment gets its hint before it is committed, so a start applies its last entries.
 	{"hint-before-commit", simulation, `restart applies only commits|same replicas|same after a crash`, edits{
-		{"bitcask/merge_hints.go", `!s.log.committed(seg)`, `seg.active.Load()`},
+		{"bitcask/engine/merge_hints.go", `!s.log.committed(seg)`, `seg.active.Load()`},
 	}},
 	// The receipt of a forwarded pipeline has OK for a command that a limit has refused.
 	{"receipt-hides-refusal", simulation, `commands|answers|refusals`, edits{

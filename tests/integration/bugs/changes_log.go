@@ -9,8 +9,8 @@ var logChanges = []change{
 		{"bitcask/internal/disk/torntail.go", `return !promised, err`, `return !promised || true, err`},
 	}},
 	// The log takes an entry that does not follow its last one.
-	{"log-with-a-gap", "bitcask TestNothingIsMissingBehindASnapshot", `entry 13 was taken after a snapshot`, edits{
-		{"bitcask/log_index.go", `if entries[i].Index != last+1 {`, `if i > 0 && entries[i].Index != last+1 {`},
+	{"log-with-a-gap", "bitcask/engine TestNothingIsMissingBehindASnapshot", `entry 13 was taken after a snapshot`, edits{
+		{"bitcask/engine/log_index.go", `if entries[i].Index != last+1 {`, `if i > 0 && entries[i].Index != last+1 {`},
 	}},
 	// The log does not know the last entry of its snapshot, and refuses the entries after it when a
 	// leader sends them again (hashicorp/raft#205).
@@ -28,29 +28,29 @@ var logChanges = []change{
 	}},
 	// A node whose sync failed cannot store a snapshot that the leader sends, and does not stop.
 	{"broken-disk-refuses-snapshots", "fsm TestNodeWhoseSyncFailedStopsOverASnapshot", `the node stops with: <nil>`, edits{
-		{"fsm/snapshots.go", `if errors.Is(err, bitcask.ErrPoisoned) {`, `if false {`},
+		{"fsm/snapshots.go", `if errors.Is(err, engine.ErrPoisoned) {`, `if false {`},
 	}},
 	// A snapshot is adopted without looking at the checksums of what arrived.
-	{"unverified-snapshot", "bitcask TestBrokenStreamLeavesTheStoreAlone", `a stream broken at byte`, edits{
-		{"bitcask/checkpoint_receive.go", `got != want {`, `false {`},
+	{"unverified-snapshot", "bitcask/engine TestBrokenStreamLeavesTheStoreAlone", `a stream broken at byte`, edits{
+		{"bitcask/engine/checkpoint_receive.go", `got != want {`, `false {`},
 		{"bitcask/internal/disk/frame.go", `if got := chainCRC(r.CRC, b); got != f.CRC {`, `if got := chainCRC(r.CRC, b); false {`},
 		{"bitcask/internal/disk/record.go", `binary.LittleEndian.Uint32(b); got != want {`, `binary.LittleEndian.Uint32(b); false {`},
 	}},
 	// The old files are removed before the manifest names the files of a received snapshot (rqlite
 	// #2747, #2759).
-	{"half-adopted", "bitcask TestAdoptionSurvivesAPowerLossAtAnyStep", `it cannot be opened|the store holds`, edits{
-		{"bitcask/checkpoint_adopt.go", `if err := st.moveFiles(); err != nil {`, `for _, seg := range s.visible.liveSegments() {
+	{"half-adopted", "bitcask/engine TestAdoptionSurvivesAPowerLossAtAnyStep", `it cannot be opened|the store holds`, edits{
+		{"bitcask/engine/checkpoint_adopt.go", `if err := st.moveFiles(); err != nil {`, `for _, seg := range s.visible.liveSegments() {
 			_ = s.fs.Remove(seg.Name)
 		}
 		if err := st.moveFiles(); err != nil {`},
 	}},
 	// A merge drops tombstones although another segment holds older records of their keys.
-	{"tombstones-go-too-early", "bitcask TestDeletedKeyStaysDeletedAfterPartialMerge", `a deleted key is back`, edits{
-		{"bitcask/segment.go", `if s.liveRecords.Load() == s.records.Load() {`, `if true {`},
+	{"tombstones-go-too-early", "bitcask/engine TestDeletedKeyStaysDeletedAfterPartialMerge", `a deleted key is back`, edits{
+		{"bitcask/engine/segment.go", `if s.liveRecords.Load() == s.records.Load() {`, `if true {`},
 	}},
 	// On a full disk the saved snapshot keeps the files that merges have replaced.
-	{"snapshot-keeps-a-full-disk", "bitcask TestFullDiskRecoversAlthoughASnapshotHoldsItsFiles", `merges made no room`, edits{
-		{"bitcask/merge_fulldisk.go", `case s.files.checkpointKeeps(seg):`, `case false:`},
+	{"snapshot-keeps-a-full-disk", "bitcask/engine TestFullDiskRecoversAlthoughASnapshotHoldsItsFiles", `merges made no room`, edits{
+		{"bitcask/engine/merge_fulldisk.go", `case s.files.checkpointKeeps(seg):`, `case false:`},
 	}},
 	// On a full disk no snapshot is taken, so the log cannot be truncated.
 	{"log-keeps-a-full-disk", "cluster TestFullDisksNeedNobody", `not within 1m0s: `, edits{

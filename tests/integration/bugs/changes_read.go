@@ -50,8 +50,8 @@ var readChanges = []change{
 		{"bitcask/internal/disk/mapping.go", `binary.LittleEndian.Uint32(head); sum != want {`, `binary.LittleEndian.Uint32(head); false {`},
 	}},
 	// A merge closes a file that Preload still uses.
-	{"preload-loses-its-file", "bitcask TestMergeClosesNoFileThatPreloadUses", `that Preload still uses`, edits{
-		{"bitcask/read_cold.go", `defer l.leave()
+	{"preload-loses-its-file", "bitcask/engine TestMergeClosesNoFileThatPreloadUses", `that Preload still uses`, edits{
+		{"bitcask/engine/read_cold.go", `defer l.leave()
 	it, seg, err :=`, `l.leave()
 	it, seg, err :=`},
 	}},

@@ -33,15 +33,15 @@ var checkerChanges = []change{
 	}},
 	// Ranges and the sweep of expired keys use the keys from before a snapshot.
 	{"stale-order-after-snapshot", simulation, `whole order`, edits{
-		{"bitcask/checkpoint_adopt.go", `s.visible.beginOrdersLocked()`, `close(s.visible.orders.complete)`},
+		{"bitcask/engine/checkpoint_adopt.go", `s.visible.beginOrdersLocked()`, `close(s.visible.orders.complete)`},
 	}},
 	// A power cut after a merge loses what the merge has copied.
 	{"merge-not-synced", simulation, `on the disks`, edits{
-		{"bitcask/merge_copy.go", `m.out.File.Sync()`, `error(nil)`},
+		{"bitcask/engine/merge_copy.go", `m.out.File.Sync()`, `error(nil)`},
 	}},
 	// A key that was merged lives for ever after a restart.
 	{"merge-drops-expiry", simulation, `same after a crash|same replicas|expiry`, edits{
-		{"bitcask/merge_copy.go", `flags := disk.FlagVersion | `, `r.ExpireAt = 0
+		{"bitcask/engine/merge_copy.go", `flags := disk.FlagVersion | `, `r.ExpireAt = 0
 	flags := disk.FlagVersion | `},
 	}},
 	// A field expires by the clock of the node that reads it, and can come back under another

@@ -31,15 +31,15 @@ var sizeChanges = []change{
 		{"cluster/propose/tx_flush.go", `found && m.Version == versions[scope]`, `found && m.Version >= versions[scope]`},
 	}},
 	// Flushed keys come back when a node restarts, or gets a snapshot.
-	{"restart-forgets-a-flush", "bitcask TestFlushedKeysStayGoneAfterAMergeARestartAndASalvage", `flushed key`, edits{
-		{"bitcask/open_loader.go", `defer l.keys.LoadFlushes()`, ``},
+	{"restart-forgets-a-flush", "bitcask/engine TestFlushedKeysStayGoneAfterAMergeARestartAndASalvage", `flushed key`, edits{
+		{"bitcask/engine/open_loader.go", `defer l.keys.LoadFlushes()`, ``},
 	}},
 	// A DELPREFIX that has deleted keys says that nothing was applied.
 	{"half-a-delprefix-is-not-applied", "internal/dispatch TestDelPrefixInStepsTellsItsTrueOutcome", `UNKNOWN DELPREFIX`, edits{
 		{"internal/dispatch/run_steps.go", `reply.IsErr() && deleted == 0`, `reply.IsErr() && deleted >= 0`},
 	}},
 	// Flushed keys come back in a salvaged store.
-	{"salvage-forgets-a-flush", "bitcask TestFlushedKeysStayGoneAfterAMergeARestartAndASalvage", `flushed key`, edits{
+	{"salvage-forgets-a-flush", "bitcask/engine TestFlushedKeysStayGoneAfterAMergeARestartAndASalvage", `flushed key`, edits{
 		{"bitcask/internal/repair/salvage.go", `expireAt = 1`, `expireAt = 0`},
 	}},
 	// A key that is deleted while the store sorts its keys comes back into their order.
@@ -51,8 +51,8 @@ var sizeChanges = []change{
 		{"bitcask/internal/order/order.go", `s.batch.noteRange(from, to)`, ``},
 	}},
 	// A walk shows the timers of leases that a flush has deleted.
-	{"walk-shows-flushed-timers", "bitcask TestWalkShowsNoTimerOfAFlushedLease", `shows the timers`, edits{
-		{"bitcask/visible_order.go", `if it.Stale {`, `if false {`},
+	{"walk-shows-flushed-timers", "bitcask/engine TestWalkShowsNoTimerOfAFlushedLease", `shows the timers`, edits{
+		{"bitcask/engine/visible_order.go", `if it.Stale {`, `if false {`},
 	}},
 	// A continuous backup gives up entries that a node has which is down for a moment.
 	{"gap-beside-a-silent-node", "cmd/internal/backup TestBackupHasNoGapIfTheNodeWithItsEntriesIsBrieflyDown", `GAP`, edits{
@@ -67,12 +67,12 @@ var sizeChanges = []change{
 		{"cmd/internal/backup/continuous.go", `io.NewSectionReader(w.file, 0, math.MaxInt64)`, `io.NewSectionReader(w.file, 0, 0)`},
 	}},
 	// A backup takes over a copy whose sync has failed.
-	{"backup-trusts-a-failed-sync", "bitcask TestBackupAfterAFailedSyncOutlivesAPowerCut", `a complete backup and a power cut`, edits{
+	{"backup-trusts-a-failed-sync", "bitcask/engine TestBackupAfterAFailedSyncOutlivesAPowerCut", `a complete backup and a power cut`, edits{
 		{"bitcask/internal/backup/backup.go", `file, 0, meta.Size); err != nil`, `file, 0, 0); err != nil`},
 	}},
 	// A power cut takes a new directory whose name was once synced in vain.
-	{"store-stays-after-a-failed-sync", "bitcask TestNewDirectoryOutlivesAFailedSyncOfItsName", `after a power cut`, edits{
-		{"bitcask/store.go", `vfs.MakeDir(s.fs, dir)`, `s.fs.MkdirAll(dir)`},
+	{"store-stays-after-a-failed-sync", "bitcask/engine TestNewDirectoryOutlivesAFailedSyncOfItsName", `after a power cut`, edits{
+		{"bitcask/engine/store.go", `vfs.MakeDir(s.fs, dir)`, `s.fs.MkdirAll(dir)`},
 	}},
 	// A backup does not notice that the cluster takes writes.
 	{"backup-never-yields", "cmd/internal/backup TestBackupYieldsOnlyWhileClientsWrite", `rests for 0s`, edits{

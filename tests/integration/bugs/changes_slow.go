@@ -54,8 +54,8 @@ var slowChanges = []change{
 		{"cluster/pace.go", `case electing &&`, `case electing && false &&`},
 	}},
 	// A segment is sealed on a throttled disk, and all writes wait for five more syncs.
-	{"slow-disk-rotates", "bitcask TestThrottledDiskPutsOffTheNextSegment", `took`, edits{
-		{"bitcask/log_append.go", ` && !a.sealsLater(at+need)`, ``},
+	{"slow-disk-rotates", "bitcask/engine TestThrottledDiskPutsOffTheNextSegment", `took`, edits{
+		{"bitcask/engine/log_append.go", ` && !a.sealsLater(at+need)`, ``},
 	}},
 	// When the disks of distant nodes become slow, a renewal waits for three syncs.
 	{"renewal-waits-for-the-overlap", "cluster/propose TestRenewalWaitsForNoThirdSyncWhenDistantDisksBecomeSlow", `before the renewal`, edits{

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/propose"
 	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/eval"
@@ -26,7 +26,7 @@ import (
 
 // pagedStore is a store with a model of the page cache. Read snapshots go past the model.
 type pagedStore struct {
-	*bitcask.Store
+	*engine.Store
 
 	mu        sync.Mutex
 	delay     time.Duration // of Preload
@@ -95,7 +95,7 @@ func (s *pagedStore) loadedBytes() (bytes int) {
 	return bytes
 }
 
-func (s *pagedStore) Read(key []byte, maxBytes int) ([]byte, bitcask.Item, error) {
+func (s *pagedStore) Read(key []byte, maxBytes int) ([]byte, engine.Item, error) {
 	if cached := s.Fetch(key); !cached {
 		s.mu.Lock()
 		s.stalls = append(s.stalls, string(key))
@@ -106,11 +106,11 @@ func (s *pagedStore) Read(key []byte, maxBytes int) ([]byte, bitcask.Item, error
 	return s.Store.Read(key, maxBytes)
 }
 
-func (s *pagedStore) ReadCached(key []byte, maxBytes int) ([]byte, bitcask.Item, error) {
+func (s *pagedStore) ReadCached(key []byte, maxBytes int) ([]byte, engine.Item, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if it, _ := s.Lookup(key); !s.hasLocked(key) {
-		return nil, it, bitcask.ErrNotCached
+		return nil, it, engine.ErrNotCached
 	}
 	return s.Store.Read(key, maxBytes)
 }
@@ -159,7 +159,7 @@ func (j *journal) take() string {
 
 func newNode(t *testing.T, fs vfs.FS) *node {
 	quiet := slog.New(slog.DiscardHandler)
-	store, err := bitcask.Open("cask", &bitcask.Options{Replicated: true, Ordered: true, FS: fs, Logger: quiet, MaxValueBytes: 1 << 20})
+	store, err := engine.Open("cask", &engine.Options{Replicated: true, Ordered: true, FS: fs, Logger: quiet, MaxValueBytes: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -231,7 +231,7 @@ func (c committed) Response() any { return nil }
 
 func (n *node) Apply(data []byte, _ time.Duration) raft.ApplyFuture {
 	last, _ := n.store.Applied()
-	return committed{last + 1, errors.Join(n.store.Append([]bitcask.Entry{{Index: last + 1, Term: 1, Data: data}}), n.store.Commit(last+1))}
+	return committed{last + 1, errors.Join(n.store.Append([]engine.Entry{{Index: last + 1, Term: 1, Data: data}}), n.store.Commit(last+1))}
 }
 
 func (n *node) ApplyLog(log raft.Log, _ time.Duration) raft.ApplyFuture {

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
@@ -145,7 +145,7 @@ func (m *machine) checkStore(beyond uint64) error {
 	var got contents
 	var problems []string
 	if err := poll(healTime, func() (err error) {
-		var store *bitcask.Store
+		var store *engine.Store
 		if p := m.process.Load(); p != nil {
 			store = p.store()
 		}

@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 	"github.com/raftcask/raftcask/tests/internal/workload"
@@ -187,7 +187,7 @@ func (w *workers) holdsNoJobs() (left error) {
 	if store == nil {
 		return errors.New("nobody leads")
 	}
-	look := func(key []byte, _ bitcask.Item) {
+	look := func(key []byte, _ engine.Item) {
 		if strings.HasPrefix(string(key), keyspace.Deliveries) || strings.HasPrefix(string(key), w.Namespace()) {
 			left = fmt.Errorf("the leader has %q", key)
 		}

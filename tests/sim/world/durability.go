@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/fsm"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
@@ -96,7 +96,7 @@ func (p *process) checkDisks() {
 		return
 	}
 	for _, c := range sound {
-		c.open(func(store *bitcask.Store) {
+		c.open(func(store *engine.Store) {
 			if fsm.NewLogStore(store).Holds(index, term) {
 				have++
 			}
@@ -127,10 +127,10 @@ func (m *machine) crash() crashed {
 
 // open calls use with the store of a sound disk. A store that cannot be opened holds no entry, and
 // is a violation by itself.
-func (c crashed) open(use func(*bitcask.Store)) {
-	store, err := bitcask.Open(filepath.Join(datadir.Group(dataDir), "cask"), &bitcask.Options{
+func (c crashed) open(use func(*engine.Store)) {
+	store, err := engine.Open(filepath.Join(datadir.Group(dataDir), "cask"), &engine.Options{
 		FS: c.disk, Replicated: true, Logger: slog.New(slog.DiscardHandler), SegmentBytes: 128 << 10, MaxValueBytes: 1 << 20,
-		Merge: bitcask.MergePolicy{Disabled: true}, Scrub: bitcask.ScrubPolicy{Disabled: true},
+		Merge: engine.MergePolicy{Disabled: true}, Scrub: engine.ScrubPolicy{Disabled: true},
 	})
 	if err == nil {
 		use(store)

@@ -16,7 +16,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
@@ -24,7 +24,7 @@ import (
 
 // storeHooks are the methods that the engine has with the build tag "simulation".
 type storeHooks interface {
-	Records(fn func(c bitcask.Change, version uint64)) (index uint64, err error)
+	Records(fn func(c engine.Change, version uint64)) (index uint64, err error)
 	Sealed() (sizes map[string]int64, err error)
 }
 
@@ -43,7 +43,7 @@ type stored struct {
 	Kind     uint8
 }
 
-func storedOf(c bitcask.Change, version uint64) stored {
+func storedOf(c engine.Change, version uint64) stored {
 	return stored{Hash: xxhash.Sum64(c.Value), Version: version, ExpireAt: c.ExpireAt, Kind: c.Kind}
 }
 
@@ -59,10 +59,10 @@ type keyChange struct {
 	deleted, cleared bool
 }
 
-func readEntry(store *bitcask.Store, index uint64) (e logEntry, err error) {
+func readEntry(store *engine.Store, index uint64) (e logEntry, err error) {
 	raw, err := store.Entry(index)
 	if err == nil {
-		e.time, _, err = raw.Changes(func(c bitcask.Change) {
+		e.time, _, err = raw.Changes(func(c engine.Change) {
 			e.changes = append(e.changes, keyChange{string(c.Key), storedOf(c, index), c.Deleted, c.Cleared})
 		})
 	}
@@ -133,9 +133,9 @@ func (c *contents) timeIn(other contents) int64 {
 	return max(c.time, min(other.time, time.Now().UnixMilli()))
 }
 
-func contentsOf(store *bitcask.Store) (c contents, err error) {
+func contentsOf(store *engine.Store) (c contents, err error) {
 	c.keys, c.time = map[string]stored{}, store.LoggedTime()
-	c.index, err = hooksOf[storeHooks](store).Records(func(change bitcask.Change, version uint64) {
+	c.index, err = hooksOf[storeHooks](store).Records(func(change engine.Change, version uint64) {
 		c.keys[string(change.Key)] = storedOf(change, version)
 	})
 	return c, err
@@ -143,7 +143,7 @@ func contentsOf(store *bitcask.Store) (c contents, err error) {
 
 // contentsIn reads a store that is not open.
 func contentsIn(fs vfs.FS, dir string) (contents, error) {
-	store, err := bitcask.OpenReadOnly(dir, &bitcask.Options{FS: fs, Logger: slog.New(slog.DiscardHandler)})
+	store, err := engine.OpenReadOnly(dir, &engine.Options{FS: fs, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return contents{}, err
 	}
@@ -183,7 +183,7 @@ func (p *process) recordHistory() {
 }
 
 // read adds the entries up to an applied one. Those that the store lacks come from other nodes.
-func (h *history) read(store *bitcask.Store, applied uint64) {
+func (h *history) read(store *engine.Store, applied uint64) {
 	for next := h.end() + 1; next <= applied; next = h.end() + 1 {
 		e, err := readEntry(store, next)
 		if err != nil {

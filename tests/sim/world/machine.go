@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
 	"github.com/raftcask/raftcask/internal/server"
@@ -149,8 +149,8 @@ type process struct {
 	acked  chan struct{} // asks for a look at the disks
 
 	unsynced unsynced
-	stopped  atomic.Bool                   // it has stopped in order
-	stopping atomic.Pointer[bitcask.Store] // of a node that stops in order, and may still commit
+	stopped  atomic.Bool                  // it has stopped in order
+	stopping atomic.Pointer[engine.Store] // of a node that stops in order, and may still commit
 }
 
 // hurt reports whether the process may stop because of its disk.
@@ -187,8 +187,8 @@ func (p *process) configLocked() server.Config {
 	cfg.Zone, cfg.Timing.Replace = p.zone(), plan.replaceAfter
 	cfg.ScriptBytes = 4 << 30 // with little, Go's real heap would decide when a script's memory is counted
 	cfg.Limits.SnapshotBytes, cfg.Limits.TrailingBytes = plan.snapshotBytes, plan.snapshotBytes/int64(2+rand.IntN(10))
-	cfg.Engine = bitcask.Options{
-		MaxValueBytes: model.MaxValueBytes, SegmentBytes: 128 << 10, Scrub: bitcask.ScrubPolicy{Disabled: plan.care.scrub == 0, Interval: plan.care.scrub},
+	cfg.Engine = engine.Options{
+		MaxValueBytes: model.MaxValueBytes, SegmentBytes: 128 << 10, Scrub: engine.ScrubPolicy{Disabled: plan.care.scrub == 0, Interval: plan.care.scrub},
 		Now: func() time.Time { return time.Now().Add(time.Duration(p.ahead.Load())) },
 	}
 	if p.settings.shipped {
@@ -248,7 +248,7 @@ func (p *process) main(cfg server.Config) {
 	}
 	switch {
 	case err == nil || p.dead.Load() || p.leaving.Load() || errors.Is(err, context.Canceled):
-	case errors.Is(err, bitcask.ErrCorrupt) && p.isSound():
+	case errors.Is(err, engine.ErrCorrupt) && p.isSound():
 		p.w.violate(staysUp, "", "%s finds damage on a sound disk: %v", p.name, err)
 	case p.hurt() || p.drive.sick.Load() > 0 || p.drive.slow.Load() > int64(time.Second) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT):
 		p.w.note("", "%s exits: %v", p.name, err)

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 	"github.com/raftcask/raftcask/tests/sim/refusal"
 )
@@ -49,11 +49,11 @@ func (w *world) noteCauses() {
 }
 
 // noteFullness is called at each look into a node.
-func (w *world) noteFullness(full bitcask.Fullness) {
-	if full != bitcask.HasRoom {
+func (w *world) noteFullness(full engine.Fullness) {
+	if full != engine.HasRoom {
 		w.reach(diskWasFull)
 	}
-	if full == bitcask.Full {
+	if full == engine.Full {
 		w.causes.reserveUnknown.note()
 	}
 }

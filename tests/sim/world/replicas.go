@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/fsm"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
@@ -52,12 +52,12 @@ func (p *process) examine(index uint64, crashes bool) {
 		p.w.excused(sameReplicas)
 	}
 	if crashes && rand.IntN(2) == 0 {
-		p.crash().open(func(store *bitcask.Store) { p.examineCrashed(store, digest) })
+		p.crash().open(func(store *engine.Store) { p.examineCrashed(store, digest) })
 	}
 }
 
 // examineCrashed commits the entry of the running node's digest, and compares the result.
-func (p *process) examineCrashed(store *bitcask.Store, running bitcask.Digest) {
+func (p *process) examineCrashed(store *engine.Store, running engine.Digest) {
 	if !p.w.checks(sameAfterCrash, appliedBy(store) > running.AppliedIndex) {
 		return // the node has gone on meanwhile
 	}
@@ -65,7 +65,7 @@ func (p *process) examineCrashed(store *bitcask.Store, running bitcask.Digest) {
 		p.w.violate(sameAfterCrash, "", "%s has applied entry %d, and would not have it after a power cut", p.name, running.AppliedIndex)
 		return
 	}
-	var digest bitcask.Digest
+	var digest engine.Digest
 	err := store.Commit(running.AppliedIndex)
 	if err == nil {
 		digest, err = store.Digest()
@@ -75,18 +75,18 @@ func (p *process) examineCrashed(store *bitcask.Store, running bitcask.Digest) {
 	}
 }
 
-func appliedBy(store *bitcask.Store) uint64 {
+func appliedBy(store *engine.Store) uint64 {
 	index, _ := store.Applied()
 	return index
 }
 
 // checkOrder compares the keydir with the orders, which ranges and the sweep of expired keys use.
 // It returns nil if the store has changed meanwhile, or has no orders.
-func checkOrder(store *bitcask.Store) error {
+func checkOrder(store *engine.Store) error {
 	before := appliedBy(store)
 	var keys, expiring, walked, swept []string
-	note := func(key []byte, it bitcask.Item) {
-		if it.Kind == keyspace.Node || it.ExpireAt == bitcask.Flushed {
+	note := func(key []byte, it engine.Item) {
+		if it.Kind == keyspace.Node || it.ExpireAt == engine.Flushed {
 			return
 		}
 		if keys = append(keys, string(key)); it.ExpireAt != 0 {
@@ -96,9 +96,9 @@ func checkOrder(store *bitcask.Store) error {
 	for cursor := store.ScanKeys(0, 1000, note); cursor != 0; {
 		cursor = store.ScanKeys(cursor, 1000, note)
 	}
-	snapshot, err := store.Walk(nil, func(key []byte, _ bitcask.Item) bitcask.Step {
+	snapshot, err := store.Walk(nil, func(key []byte, _ engine.Item) engine.Step {
 		walked = append(walked, string(key))
-		return bitcask.Step{}
+		return engine.Step{}
 	})
 	if err != nil {
 		return nil //nolint:nilerr // the store is closed, or still sorts its keys
@@ -107,7 +107,7 @@ func checkOrder(store *bitcask.Store) error {
 	for _, expired := range []func(int64, int) ([][]byte, error){store.ExpiredKeys, store.ExpiredTimers} {
 		found, _ := expired(math.MaxInt64, math.MaxInt) // it fails as Walk does
 		for _, key := range found {
-			if it, _ := store.Lookup(key); it.ExpireAt != bitcask.Flushed {
+			if it, _ := store.Lookup(key); it.ExpireAt != engine.Flushed {
 				swept = append(swept, string(key))
 			}
 		}

@@ -10,7 +10,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 	"github.com/raftcask/raftcask/tests/sim/goruntime"
 )
@@ -54,10 +54,10 @@ func (p *process) restartCopy() {
 		p.locked(func() { c.disk = p.disk.KillClone() })
 	}
 	committed := max(appliedBy(store), w.progress.applied.Load())
-	goruntime.Simulation.Go(func() { c.open(func(after *bitcask.Store) { p.checkRestart(after, committed) }) })
+	goruntime.Simulation.Go(func() { c.open(func(after *engine.Store) { p.checkRestart(after, committed) }) })
 }
 
-func (p *process) checkRestart(after *bitcask.Store, committed uint64) {
+func (p *process) checkRestart(after *engine.Store, committed uint64) {
 	if p.w.checked(onlyCommitted); appliedBy(after) > committed {
 		p.w.violate(onlyCommitted, "", "after a crash, %s would begin with entry %d applied, and no node has applied more than %d", p.name, appliedBy(after), committed)
 	} else if rand.IntN(4) == 0 {
@@ -66,7 +66,7 @@ func (p *process) checkRestart(after *bitcask.Store, committed uint64) {
 }
 
 // compareStore compares a store with the history, unless it is closed or replaced meanwhile.
-func (p *process) compareStore(j checker, when string, store *bitcask.Store) {
+func (p *process) compareStore(j checker, when string, store *engine.Store) {
 	if !p.isSound() || p.w.over.Load() {
 		return
 	}

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
@@ -34,7 +34,7 @@ type sealedFiles struct {
 
 // scrubWatch is the state of the checker for one open store.
 type scrubWatch struct {
-	store   *bitcask.Store
+	store   *engine.Store
 	passes  uint64
 	idle    time.Duration // since the last pass, while the node ran on a healthy disk
 	damaged *string

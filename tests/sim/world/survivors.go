@@ -16,7 +16,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
@@ -49,7 +49,7 @@ func (d *disaster) chooseSurvivors() (survivors []*machine) {
 func (m *machine) isIntact() bool {
 	var disk *simdisk.Mem
 	m.locked(func() { disk = m.disk.KillClone() })
-	report, err := bitcask.Verify(context.Background(), storeIn(dataDir), &bitcask.Options{FS: disk})
+	report, err := engine.Verify(context.Background(), storeIn(dataDir), &engine.Options{FS: disk})
 	return err == nil && len(report.Damage) == 0
 }
 
@@ -126,9 +126,9 @@ type survivor struct {
 }
 
 func (d *disaster) examine(m *machine) (s survivor, err error) {
-	store, err := bitcask.Open(storeIn(dataDir), &bitcask.Options{
+	store, err := engine.Open(storeIn(dataDir), &engine.Options{
 		FS: d.old[m.index].KillClone(), Replicated: true, Logger: slog.New(slog.DiscardHandler), SegmentBytes: 128 << 10,
-		Merge: bitcask.MergePolicy{Disabled: true}, Scrub: bitcask.ScrubPolicy{Disabled: true},
+		Merge: engine.MergePolicy{Disabled: true}, Scrub: engine.ScrubPolicy{Disabled: true},
 	})
 	if err != nil {
 		return s, err

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/internal/trace"
 	"github.com/raftcask/raftcask/fsm"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
@@ -42,7 +42,7 @@ import (
 // disk. So it cannot write other entries with the same index and term.
 //
 // When raft is restarted while the process keeps running, the Log stays, and knows what is not
-// synced. A new process syncs the log that it finds before raft reads it (bitcask.Open).
+// synced. A new process syncs the log that it finds before raft reads it (engine.Open).
 
 // Log is raft's log. On a leader, StoreLogs may return before the entries are synced.
 //
@@ -121,8 +121,8 @@ func (l *Log) DeleteRange(first, last uint64) error {
 }
 
 func (l *Log) check(err error, step string) error {
-	shortage := errors.Is(err, bitcask.ErrNoSpace) || vfs.IsOutOfDescriptors(err)
-	refused := errors.Is(err, bitcask.ErrClosed) || errors.Is(err, fsm.ErrOutdated) || errors.As(err, new(*fsm.DivergedError))
+	shortage := errors.Is(err, engine.ErrNoSpace) || vfs.IsOutOfDescriptors(err)
+	refused := errors.Is(err, engine.ErrClosed) || errors.Is(err, fsm.ErrOutdated) || errors.As(err, new(*fsm.DivergedError))
 	if err == nil || shortage || refused {
 		return err
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/fsm"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
@@ -17,7 +17,7 @@ import (
 // TestWriteDuringASyncNeedsTheNextOne: a sync covers only what was written before it began.
 // Otherwise the leader would acknowledge what it can still lose.
 func TestWriteDuringASyncNeedsTheNextOne(t *testing.T) {
-	store, err := bitcask.Open("cask", &bitcask.Options{Replicated: true, FS: simdisk.NewMem(), Logger: clustertest.Quiet()})
+	store, err := engine.Open("cask", &engine.Options{Replicated: true, FS: simdisk.NewMem(), Logger: clustertest.Quiet()})
 	must(t, err)
 	defer func() { _ = store.Close() }() // everything is in memory
 	o := NewLog(fsm.NewLogStore(store), noWatch(), func() error { return nil }, func() bool { return true })
@@ -49,11 +49,11 @@ func TestFailedAppendIsFatalButForAFullDisk(t *testing.T) {
 		fatal bool
 	}{
 		{nil, false},
-		{fmt.Errorf("append: %w", bitcask.ErrNoSpace), false},
-		{bitcask.ErrClosed, false},
+		{fmt.Errorf("append: %w", engine.ErrNoSpace), false},
+		{engine.ErrClosed, false},
 		{new(fsm.DivergedError), false}, // the nodes find out which one must stop
-		{bitcask.ErrPoisoned, true},
-		{bitcask.ErrCorrupt, true},
+		{engine.ErrPoisoned, true},
+		{engine.ErrCorrupt, true},
 		{errors.New("something new"), true},
 	} {
 		var fatal error
@@ -69,7 +69,7 @@ func TestFailedAppendIsFatalButForAFullDisk(t *testing.T) {
 
 func TestFirstEntryIsRemembered(t *testing.T) {
 	disk, first := simdisk.NewMem(), 0
-	store, err := bitcask.Open("cask", &bitcask.Options{FS: disk, Replicated: true, Logger: clustertest.Quiet()})
+	store, err := engine.Open("cask", &engine.Options{FS: disk, Replicated: true, Logger: clustertest.Quiet()})
 	must(t, err)
 	defer func() { _ = store.Close() }()
 	l := NewLog(fsm.NewLogStore(store), noWatch(), func() error { first++; return nil }, func() bool { return false })

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cmd/internal/cask"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/sys/certs/certtest"
@@ -218,7 +218,7 @@ func TestNodeWithoutASecretStaysOffTheNetwork(t *testing.T) {
 // data. Before this was fixed, it founded a cluster of its own, and clients read and wrote there.
 func TestCommandAfterARecoveryFoundsNoSecondCluster(t *testing.T) {
 	backup, dir := t.TempDir(), filepath.Join(t.TempDir(), "n1")
-	s, err := bitcask.Open(backup, nil)
+	s, err := engine.Open(backup, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

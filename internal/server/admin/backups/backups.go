@@ -26,7 +26,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/sys/lastbackup"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
@@ -56,7 +56,7 @@ type Connection = <-chan struct{}
 // Keeper holds the checkpoints of the running backups. Set the exported fields before the first
 // call. Its methods are safe for concurrent use, but a connection makes one call at a time.
 type Keeper struct {
-	Store   *bitcask.Store
+	Store   *engine.Store
 	CatchUp func(context.Context) error // see cluster.Node.CatchUp
 	FS      vfs.FS                      // has Dir; nil: that of the machine
 	Dir     string                      // the data directory
@@ -74,7 +74,7 @@ type Keeper struct {
 // backup is the latest backup of a connection.
 type backup struct {
 	mu         sync.Mutex // held during a read, so that the files stay open
-	checkpoint *bitcask.Checkpoint
+	checkpoint *engine.Checkpoint
 	began      time.Time
 	lastRead   time.Time
 	ended      error // why checkpoint is nil
@@ -179,7 +179,7 @@ func (k *Keeper) count(change int) bool {
 }
 
 // currentCheckpoint waits until the store has applied what the leader had when it was asked.
-func (k *Keeper) currentCheckpoint(ctx context.Context) (*bitcask.Checkpoint, error) {
+func (k *Keeper) currentCheckpoint(ctx context.Context) (*engine.Checkpoint, error) {
 	for {
 		var behind *cluster.BehindError
 		switch err := k.CatchUp(ctx); {

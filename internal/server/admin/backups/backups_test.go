@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/lastbackup"
@@ -22,7 +22,7 @@ import (
 func withKeeper(t *testing.T, test func(t *testing.T, k *Keeper, connect func() (Connection, func()))) {
 	vtime.Test(t, func(t *testing.T) {
 		log := slog.New(slog.DiscardHandler)
-		store, err := bitcask.Open("db", &bitcask.Options{FS: simdisk.NewMem(), Logger: log})
+		store, err := engine.Open("db", &engine.Options{FS: simdisk.NewMem(), Logger: log})
 		want(t, err, "")
 		want(t, store.Put([]byte("k"), []byte("v")), "")
 		k := &Keeper{Store: store, Dir: t.TempDir(), Log: log, CatchUp: func(context.Context) error { return nil }}
@@ -113,7 +113,7 @@ func TestBackupGivesWayOnAFullDisk(t *testing.T) {
 			}
 			return nil
 		})
-		store, err := bitcask.Open("db", &bitcask.Options{FS: fs, Logger: k.Log})
+		store, err := engine.Open("db", &engine.Options{FS: fs, Logger: k.Log})
 		want(t, err, "")
 		t.Cleanup(func() { full.Store(false); want(t, store.Close(), "") })
 		k.Store = store

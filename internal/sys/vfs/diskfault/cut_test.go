@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/raftcask/raftcask/bitcask"
+	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/rig/seedtest"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
@@ -211,7 +211,7 @@ func TestEngineSurvivesRandomPowerCuts(t *testing.T) {
 	lost := 0
 	for round := range 12 {
 		d.restart(t)
-		store, err := bitcask.Open(d.at("cask"), &bitcask.Options{FS: d.recorder, SegmentBytes: 1 << 20})
+		store, err := engine.Open(d.at("cask"), &engine.Options{FS: d.recorder, SegmentBytes: 1 << 20})
 		if err != nil {
 			t.Fatalf("round %d: %v", round, err)
 		}

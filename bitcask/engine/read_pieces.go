@@ -1,0 +1,94 @@
+package engine
+
+// A node keeps a long bitmap as a tree of pieces. Get, Scan, Range and Fold show it as a string.
+
+import (
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/raftcask/raftcask/bitcask/internal/disk"
+	"github.com/raftcask/raftcask/bitcask/internal/keydir"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/tree"
+)
+
+// readString returns the value of a live string, in either form.
+func (s *Store) readString(key []byte) ([]byte, Item, error) {
+	p := s.Pin()
+	defer p.Close()
+	return p.readString(key)
+}
+
+func (p *Pin) readString(key []byte) ([]byte, Item, error) {
+	record, it, err := p.Read(key, math.MaxInt)
+	if err == nil {
+		err = it.liveString(p.Now)
+	}
+	if err != nil {
+		return nil, it, err
+	}
+	value, err := joinPieces(key, record, it.Kind, func(key []byte) ([]byte, error) {
+		node, _, err := p.Read(key, math.MaxInt)
+		return node, err
+	})
+	it.ValueLen, it.Kind = len(value), keyspace.String
+	return value, it, err
+}
+
+// stringScan is a scan that can read pieces.
+type stringScan struct {
+	*scan
+	nodes *keydir.View // the scan's own view is used up before a value is read; nil without nodes
+}
+
+func (s *Store) beginStringScan() (stringScan, error) {
+	s.visible.rlockKeys()
+	defer s.visible.RUnlock()
+	if s.visible.segments == nil {
+		return stringScan{}, ErrClosed
+	}
+	sc := stringScan{scan: s.beginScanLocked()}
+	if s.visible.keys.Census().Nodes > 0 {
+		sc.nodes = s.visible.keys.View()
+	}
+	return sc, nil
+}
+
+func (sc stringScan) end() {
+	if sc.nodes != nil {
+		sc.nodes.Close()
+	}
+	sc.scan.end()
+}
+
+func (sc stringScan) eachString(prefix []byte, fn func(key, value []byte, expireAt int64) error) error {
+	readNode := sc.readNode
+	return sc.each(prefix, keyspace.Kind.IsString, func([]byte, keydir.Item) {}, func(r *disk.Record) error {
+		value, err := joinPieces(r.Key, r.Value, r.Flags.Kind(), readNode)
+		if err != nil {
+			return err
+		}
+		return fn(r.Key, value, r.ExpireAt)
+	})
+}
+
+func (sc stringScan) readNode(key []byte) ([]byte, error) {
+	if sc.nodes == nil {
+		return nil, ErrNotFound
+	}
+	it, found := sc.nodes.Get(key)
+	if !found {
+		return nil, ErrNotFound
+	}
+	return sc.store.visible.cache.Value(sc.segments[it.Segment].Segment, it.Offset, it.Size, it.ExpireAt, key, nil, nil)
+}
+
+// joinPieces is tree.StringValue with the errors of this package.
+func joinPieces(key, record []byte, kind keyspace.Kind, read func(key []byte) ([]byte, error)) ([]byte, error) {
+	value, err := tree.StringValue(record, kind, read)
+	if errors.Is(err, ErrNotFound) || errors.Is(err, tree.ErrDamaged) {
+		return nil, fmt.Errorf("%w: a piece of the key %q is missing or does not fit", ErrCorrupt, key)
+	}
+	return value, err
+}
