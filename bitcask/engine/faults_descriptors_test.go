@@ -112,8 +112,7 @@ var operationsThatOpenFiles = map[string]func(r *shortageRun) error{
 		if err := r.s.merges.buildHints(r.t.Context()); err != nil {
 			return err
 		}
-		report, err := r.s.Scrub(r.t.Context())
-		return withoutDamage(append(report.Damage, report.RebuiltHints...), err)
+		return withoutDamage(scrub(r.s))
 	},
 	"verify": func(r *shortageRun) error {
 		report, err := Verify(r.t.Context(), "db", r.options)

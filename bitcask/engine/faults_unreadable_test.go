@@ -23,8 +23,8 @@ var everyReader = map[string]func(t *testing.T, s *Store) error{
 	"digest":    func(_ *testing.T, s *Store) error { _, err := s.Digest(); return err },
 	"log entry": func(_ *testing.T, s *Store) error { _, err := s.Entry(s.LastIndex()); return err },
 	"scrub": func(_ *testing.T, s *Store) error {
-		report, err := s.scrubber.pass(nil)
-		if len(report.Damage) > 0 {
+		damage, err := scrub(s)
+		if len(damage) > 0 {
 			return ErrCorrupt
 		}
 		return err

@@ -38,9 +38,8 @@ func (e *Entry) Changes(fn func(Change)) (leaderTime int64, valid bool, err erro
 	return disk.LeaderTime(e.Data), true, nil
 }
 
-// Expire deletes a key at once: it is Delete for a key whose time is over. Only readers of the log
-// see the difference.
-func (b *Batch) Expire(key []byte) error {
+// DeleteExpired is Delete for a key whose time is over. Only readers of the log see the difference.
+func (b *Batch) DeleteExpired(key []byte) error {
 	if err := checkKey(key); err != nil {
 		return err
 	}

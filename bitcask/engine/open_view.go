@@ -129,6 +129,9 @@ func Dump(ctx context.Context, dir string, options *Options, fn func(*DumpRecord
 // SalvageReport says what Salvage saved and what it could not save.
 type SalvageReport = repair.SalvageReport
 
+// LostKey is a key whose newest value Salvage could not read.
+type LostKey = repair.LostKey
+
 // Salvage creates a store in dst from everything that can still be read in the store src. Of each
 // key it copies the readable value with the highest index, unless a later entry deleted or cleared
 // the key. The last entries of a replicated log may have been acknowledged although the files do

@@ -28,6 +28,14 @@ const (
 	Never
 )
 
+// String returns "always", "interval" or "never".
+func (d Durability) String() string {
+	if d > Never {
+		return fmt.Sprintf("Durability(%d)", uint8(d))
+	}
+	return [...]string{Always: "always", Interval: "interval", Never: "never"}[d]
+}
+
 // Options configures a store. The zero value (or nil) suits most stores. The package bitcask
 // explains the fields that have no comment here.
 type Options struct {

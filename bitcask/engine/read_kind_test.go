@@ -75,8 +75,7 @@ func TestScanRangeAndFoldShowALongBitmapAsItsValue(t *testing.T) {
 	}
 	must(t, s.Scan(nil, noteFor("Scan")))
 	must(t, s.Range(nil, noteFor("Range")))
-	must(t, s.Fold(func(key, value []byte, _ int64) error { return noteFor("Fold")(key, value) }))
-	for _, call := range []string{"Scan", "Range", "Fold"} {
+	for _, call := range []string{"Scan", "Range"} {
 		if got[call] != want {
 			t.Errorf("%s shows %d bytes: %.30q", call, len(got[call]), got[call])
 		}

@@ -1,6 +1,6 @@
 package engine
 
-// A node keeps a long bitmap as a tree of pieces. Get, Scan, Range and Fold show it as a string.
+// A node keeps a long bitmap as a tree of pieces. Get, Scan and transactions show it as a string.
 
 import (
 	"errors"
@@ -62,14 +62,14 @@ func (sc stringScan) end() {
 	sc.scan.end()
 }
 
-func (sc stringScan) eachString(prefix []byte, fn func(key, value []byte, expireAt int64) error) error {
+func (sc stringScan) eachString(prefix []byte, fn func(key, value []byte) error) error {
 	readNode := sc.readNode
 	return sc.each(prefix, keyspace.Kind.IsString, func([]byte, keydir.Item) {}, func(r *disk.Record) error {
 		value, err := joinPieces(r.Key, r.Value, r.Flags.Kind(), readNode)
 		if err != nil {
 			return err
 		}
-		return fn(r.Key, value, r.ExpireAt)
+		return fn(r.Key, value)
 	})
 }
 

@@ -29,7 +29,7 @@ func (s *Store) Scan(prefix []byte, fn func(key, value []byte) error) error {
 		return err
 	}
 	defer sc.end()
-	return sc.eachString(prefix, func(key, value []byte, _ int64) error { return fn(key, value) })
+	return sc.eachString(prefix, fn)
 }
 
 // each calls the function note for every live key of a wanted kind that begins with prefix, in no

@@ -13,17 +13,12 @@ import (
 
 // ScrubPolicy controls the scrub, which reads all sealed segments again in the background. Disks
 // can lose data, and nobody notices until it is read (Bairavasundaram et al., SIGMETRICS'07: 3 % of
-// disks within 32 months). The scrub finds such damage while another copy still exists.
+// disks within 32 months). The scrub finds such damage while another copy still exists. The
+// package bitcask explains the fields.
 type ScrubPolicy struct {
-	// Disabled turns the scrub in the background off. Store.Scrub still works.
-	Disabled bool
-	// BytesPerSecond limits how fast the scrub reads; default 4 MiB/s. A higher limit finds damage
-	// sooner, and takes more from readers and writers.
+	Disabled       bool
 	BytesPerSecond int64
-	// Interval is the time between the starts of two passes; default 24 h. The first pass starts
-	// ten minutes after Open, or after Interval if that is shorter. It goes on where the last
-	// process left an unfinished pass.
-	Interval time.Duration
+	Interval       time.Duration
 }
 
 const (
@@ -40,10 +35,8 @@ const (
 type scrubber struct {
 	store *Store
 
-	passes       atomic.Uint64
-	readBytes    atomic.Int64
-	rebuiltHints atomic.Uint64
-	lastPass     atomic.Pointer[time.Time] // when it ended
+	passes    atomic.Uint64
+	readBytes atomic.Int64
 }
 
 // run starts a pass at each interval, until Close.
@@ -55,7 +48,7 @@ func (sc *scrubber) run() {
 		began := time.Now()
 		budget := newPace(func() float64 { return float64(policy.BytesPerSecond) })
 		cursor := readScrubCursor(&s.config)
-		_, err := sc.passAfter(cursor.checked, cursor.advance, func(n int64) error { return budget.spend(s.ctx, n) })
+		_, err := sc.pass(cursor.checked, cursor.advance, func(n int64) error { return budget.spend(s.ctx, n) })
 		if err == nil {
 			cursor.checked = 0
 		}
@@ -67,18 +60,15 @@ func (sc *scrubber) run() {
 	}
 }
 
-// pass reads every sealed segment, including those of saved checkpoints, and checks every CRC. If a
-// segment is damaged, pass logs the file and the offset. The segment stays, but is no longer
-// merged. Its other values are still served. Hints need no scrub: if Open finds a damaged one, it
-// reads the segment instead.
-func (sc *scrubber) pass(spend func(int64) error) (ScrubReport, error) {
-	return sc.passAfter(0, func(uint32) {}, spend)
-}
-
-// passAfter is pass for the segments whose id is above after. It calls intact after each one, until
-// it finds damage: the next process must find that again. A pass takes hours, so it holds only the
-// segment that it reads, and merges can free the others.
-func (sc *scrubber) passAfter(after uint32, intact func(id uint32), spend func(int64) error) (report ScrubReport, err error) {
+// pass reads the sealed segments whose id is above after, including those of saved checkpoints, and
+// checks every CRC. If a segment is damaged, pass logs the file and the offset. The segment stays,
+// but is no longer merged. Its other values are still served. Hints need no scrub: if Open finds a
+// damaged one, it reads the segment instead.
+//
+// pass calls intact after each segment, until it finds damage: the next process must find that
+// again. A pass takes hours, so it holds only the segment that it reads, and merges can free the
+// others.
+func (sc *scrubber) pass(after uint32, intact func(id uint32), spend func(int64) error) (found []Damage, err error) {
 	s := sc.store
 	for _, seg := range s.files.sealed() {
 		if seg.ID <= after {
@@ -91,23 +81,20 @@ func (sc *scrubber) passAfter(after uint32, intact func(id uint32), spend func(i
 		damage, err := scrubSegment(seg, spend)
 		seg.release(s.fs, s.path)
 		if err != nil {
-			return report, err
+			return found, err
 		}
 		for _, d := range damage {
 			s.logger.Error("damage on disk: the file is kept, and is no longer merged; its undamaged values can still be read", "file", d.File, "offset", d.Offset, "bytes", d.Bytes, "reason", d.Reason)
 		}
 		seg.noteDamage(damage)
-		report.Segments++
-		report.Bytes += seg.Size.Load()
-		report.Damage = append(report.Damage, damage...)
+		found = append(found, damage...)
 		sc.readBytes.Add(seg.Size.Load())
-		if len(report.Damage) == 0 {
+		if len(found) == 0 {
 			intact(seg.ID)
 		}
 	}
-	sc.lastPass.Store(new(time.Now()))
 	sc.passes.Add(1)
-	return report, nil
+	return found, nil
 }
 
 // ReadAgain repeats the reads that the disk has failed, and reports whether all of them succeed

@@ -21,7 +21,7 @@ func halfScrubbed(t *testing.T) (*Store, *Options) {
 		must(t, s.Put(fmt.Append(nil, i), make([]byte, 32<<10)))
 	}
 	time.Sleep(firstScrubAfter + time.Minute)
-	if stats := s.Stats().Scrub; stats.Passes != 0 || stats.Bytes == 0 {
+	if stats := s.Stats(); stats.ScrubPasses != 0 || stats.ScrubbedBytes == 0 {
 		t.Fatalf("no pass is under way: %+v", stats)
 	}
 	return s, o
@@ -47,14 +47,14 @@ func TestScrubKeepsNoDeletedDataOnDisk(t *testing.T) {
 func TestScrubGoesOnAfterARestart(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		s, o := halfScrubbed(t)
-		first := s.Stats().Scrub.Bytes
+		first := s.Stats().ScrubbedBytes
 		must(t, s.Close())
 		s = mustOpen(t, o)
 		defer s.Close()
 		time.Sleep(time.Hour)
-		rest := s.Stats().Scrub.Bytes
+		rest := s.Stats().ScrubbedBytes
 		time.Sleep(scrubInterval)
-		if whole := s.Stats().Scrub.Bytes - rest; first+rest != whole {
+		if whole := s.Stats().ScrubbedBytes - rest; first+rest != whole {
 			t.Errorf("%d bytes before the restart and %d after it, but a whole pass has %d", first, rest, whole)
 		}
 	})

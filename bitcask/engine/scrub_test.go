@@ -50,10 +50,12 @@ func removeHints(fs vfs.FS) error {
 	return err
 }
 
+func scrub(s *Store) ([]Damage, error) { return s.scrubber.pass(0, func(uint32) {}, nil) }
+
 // scrubbed runs a pass, and returns the damage that is known then.
 func scrubbed(t *testing.T, s *Store) []Damage {
 	t.Helper()
-	_, err := s.Scrub(t.Context())
+	_, err := scrub(s)
 	must(t, err)
 	return s.Stats().Damage
 }

@@ -29,16 +29,9 @@ type Stats struct {
 	Syncs          SyncHistogram
 	DiskFull       bool
 	ScrubPasses    uint64   // since Open
+	ScrubbedBytes  int64    // likewise
 	Damage         []Damage // damage that is known now, found by merges, the scrub or a failed read; damaged segments are kept and not merged
-	Scrub          ScrubStats
 	DiskWaits      DiskWaits
-
-	// Deprecated: Use Store.Applied.
-	AppliedIndex uint64
-	// Deprecated: Use Store.Poisoned.
-	Poisoned bool
-	// Deprecated: WriteStalls is always 0, because writers never wait for merges.
-	WriteStalls time.Duration
 }
 
 // SyncBuckets are the upper bounds of the buckets in a SyncHistogram, in seconds.
@@ -82,7 +75,7 @@ func (h *syncStats) snapshot() SyncHistogram {
 func (s *Store) Stats() Stats {
 	st := Stats{
 		Syncs: s.syncer.times.snapshot(), Merges: s.merges.count.Load(), MergedBytes: s.merges.writtenBytes.Load(),
-		DiskFull: s.health.full.Load(), ScrubPasses: s.scrubber.passes.Load(),
+		DiskFull: s.health.full.Load(), ScrubPasses: s.scrubber.passes.Load(), ScrubbedBytes: s.scrubber.readBytes.Load(),
 	}
 	st.DiskWaits.Waiting, st.DiskWaits.Count, st.DiskWaits.Time = s.visible.cache.Waits()
 	s.committer.queue.Lock()
@@ -115,7 +108,6 @@ func (s *Store) Stats() Stats {
 	}
 	s.visible.RUnlock()
 	st.LogBytes, st.LogEntries, st.LogFirst = s.log.size()
-	s.completeStats(&st)
 	return st
 }
 

@@ -34,7 +34,7 @@ func encode(b *engine.Batch, e *entry, term uint64, now int64) ([]byte, error) {
 		var err error
 		switch {
 		case ef.expired:
-			err = b.Expire(key)
+			err = b.DeleteExpired(key)
 		case ef.deleted:
 			err = b.Delete(key)
 		default:

@@ -81,7 +81,11 @@ func TestEmbeddedStoresOpenWhole(t *testing.T) {
 				store, err := engine.Open(dir, nil)
 				must(t, err)
 				got := contents{}
-				must(t, store.Fold(func(key, value []byte, expireAt int64) error { got.set(key, value, expireAt); return nil }))
+				must(t, store.Scan(nil, func(key, value []byte) error {
+					it, _ := store.Lookup(key)
+					got.set(key, value, it.ExpireAt)
+					return nil
+				}))
 				must(t, errors.Join(got.differsFrom(want.Embedded), store.Merge(t.Context()), store.Close()))
 			}
 		}

@@ -25,10 +25,14 @@ func openWithJobs(ctx context.Context, dir string, options *engine.Options) (sto
 		return nil, nil, err
 	}
 	versions := map[string]uint64{}
-	err = store.Keys([]byte(keyspace.Deliveries), func(key []byte, it engine.Item) error {
-		versions[string(key)] = it.Version
-		return nil
+	pin := store.Pin()
+	err = pin.EachKey([]byte(keyspace.Deliveries), false, func(key []byte, it engine.Item) engine.Step {
+		if it.Kind.IsString() && !it.Expired(pin.Now) {
+			versions[string(key)] = it.Version
+		}
+		return engine.Step{}
 	})
+	pin.Close()
 	if err == nil && len(versions) == 0 {
 		return store, nil, nil
 	}
