@@ -12,9 +12,11 @@
 //   - [Open] and [Store.Close] begin and end the use of a directory.
 //   - [Store.Put], [Store.PutWithTTL] and [Store.Delete] change one key.
 //   - [Store.Get] reads a value, and [Store.GetInto] does so without allocating.
+//   - [Store.TTL] tells when a key expires, and [Tx.TTL] lets a transaction keep that.
 //   - [Store.Update] reads and changes several keys in a transaction: all or none.
 //   - [Store.View] reads several keys as they were at one moment.
-//   - [Store.Scan] visits the keys with a prefix, and [Store.Range] does so in order.
+//   - [Tx.Ascend] and [Tx.Descend] loop over a range of keys, and a [Tx.Cursor] moves freely.
+//   - [Store.Range] visits the keys with a prefix in order, and [Store.Scan] as they lie on disk.
 //   - [Store.Sync] makes writes durable if [Options.Durability] does not.
 //   - [Store.Merge] frees the space of old values now, instead of in the background.
 //   - [Store.Backup] copies a store that is in use.

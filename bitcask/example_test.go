@@ -189,8 +189,105 @@ func ExampleStore_View() {
 	// user:2=bob
 }
 
+// A counter keeps its expiry, so it limits the requests of one minute.
+func ExampleTx_TTL() {
+	db, done := openTemp(nil)
+	defer done()
+	key := []byte("requests:ada")
+	check(db.PutWithTTL(key, []byte("41"), time.Minute))
+
+	check(db.Update(func(tx *bitcask.Tx) error {
+		left, err := tx.TTL(key)
+		if err != nil {
+			return err
+		}
+		return tx.PutWithTTL(key, []byte("42"), left)
+	}))
+	left, err := db.TTL(key)
+	fmt.Println(left <= time.Minute, err)
+	// Output: true <nil>
+}
+
+func ExampleStore_TTL() {
+	db, done := openTemp(nil)
+	defer done()
+	check(db.Put([]byte("session"), []byte("ada")))
+
+	left, err := db.TTL([]byte("session"))
+	fmt.Println(left == bitcask.NoTTL, err)
+	// Output: true <nil>
+}
+
+func ExampleTx_Ascend() {
+	db, done := openDiary()
+	defer done()
+
+	check(db.View(func(tx *bitcask.Tx) error {
+		for key, value := range tx.Ascend([]byte("day:2027-01-02"), []byte("day:2027-02")) {
+			fmt.Printf("%s=%s\n", key, value)
+		}
+		return nil
+	}))
+	// Output:
+	// day:2027-01-04=rain
+	// day:2027-01-09=snow
+}
+
+// The keys with the prefix "day:" lie below "day;", because a semicolon follows the colon.
+func ExampleTx_Descend() {
+	db, done := openDiary()
+	defer done()
+
+	check(db.View(func(tx *bitcask.Tx) error {
+		shown := 0
+		for key, value := range tx.Descend([]byte("day:"), []byte("day;")) {
+			fmt.Printf("%s=%s\n", key, value)
+			shown++
+			if shown == 2 {
+				break
+			}
+		}
+		return nil
+	}))
+	// Output:
+	// day:2027-02-01=sun
+	// day:2027-01-09=snow
+}
+
+// The cursor finds the last entry before a day, and the transaction deletes it.
+func ExampleTx_Cursor() {
+	db, done := openDiary()
+	defer done()
+
+	check(db.Update(func(tx *bitcask.Tx) error {
+		c := tx.Cursor()
+		c.Seek([]byte("day:2027-01-06"))
+		if !c.Prev() {
+			return bitcask.ErrNotFound
+		}
+		value, err := c.Value()
+		if err != nil {
+			return err
+		}
+		fmt.Printf("%s=%s\n", c.Key(), value)
+		return tx.Delete(c.Key())
+	}))
+	fmt.Println(db.Len(), "keys")
+	// Output:
+	// day:2027-01-04=rain
+	// 3 keys
+}
+
+func openDiary() (db *bitcask.Store, done func()) {
+	db, done = openTemp(nil)
+	for day, weather := range map[string]string{"01-01": "fog", "01-04": "rain", "01-09": "snow", "02-01": "sun"} {
+		check(db.Put([]byte("day:2027-"+day), []byte(weather)))
+	}
+	return db, done
+}
+
 func ExampleBatch_Reset() {
-	db, done := openTemp(&bitcask.Options{Ordered: true})
+	db, done := openTemp(nil)
 	defer done()
 
 	var batch bitcask.Batch
@@ -223,7 +320,7 @@ func ExampleStore_Scan() {
 }
 
 func ExampleStore_Range() {
-	db, done := openTemp(&bitcask.Options{Ordered: true})
+	db, done := openTemp(nil)
 	defer done()
 	for _, key := range []string{"user:2", "group:1", "user:1"} {
 		check(db.Put([]byte(key), []byte("x")))

@@ -178,6 +178,9 @@ type BackupReport = backup.Report
 // that Options.BackupKeep does not need. If the store is damaged, Backup returns an error that names
 // the file and the offset. Salvage can copy the rest.
 func (s *Store) Backup(ctx context.Context, dst string) (BackupReport, error) {
+	if err := s.awaitEarlierWrites(); err != nil {
+		return BackupReport{}, err
+	}
 	c, err := s.Checkpoint()
 	if err != nil {
 		return BackupReport{}, err

@@ -133,7 +133,7 @@ func (s *Store) apply(p *pendingEntry) {
 			point.cleared = p.Index
 		case r.Flags&disk.FlagDelete != 0:
 			if old, existed := s.visible.keys.Delete(r.Key); existed {
-				s.visible.keepForPinsLocked(r.Key, old)
+				s.visible.keepForPinsLocked(r.Key, old, p.Index)
 				s.visible.markDeadLocked(old)
 				s.visible.orders.note(s.visible.keys, r.Key, &old, nil)
 			}
@@ -144,7 +144,7 @@ func (s *Store) apply(p *pendingEntry) {
 				Version:  r.Version, ExpireAt: r.ExpireAt, Kind: r.Flags.Kind(),
 			}
 			if old, replaced := s.visible.keys.Put(r.Key, it); replaced {
-				s.visible.keepForPinsLocked(r.Key, old)
+				s.visible.keepForPinsLocked(r.Key, old, p.Index)
 				s.visible.markDeadLocked(old)
 				s.visible.orders.note(s.visible.keys, r.Key, &old, &it)
 			} else {

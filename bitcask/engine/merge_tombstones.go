@@ -83,7 +83,7 @@ func (l *tombstoneLimits) blockerDue(mergeables []*segment, o occupancy) *segmen
 		}
 	}
 	s := l.store
-	if kept < max(o.live/tombstonesOfLive, s.space.segmentBytes.Load()/tombstonesOfSegment) || kept < int64(s.Len())*tombstoneBytesPerKey {
+	if kept < max(o.live/tombstonesOfLive, s.space.segmentBytes.Load()/tombstonesOfSegment) || kept < int64(s.visible.len())*tombstoneBytesPerKey {
 		return nil
 	}
 	return l.blocker

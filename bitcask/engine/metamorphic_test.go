@@ -247,7 +247,9 @@ type reader interface {
 
 // check compares one key, or all keys, with the expected contents: directly, or in a transaction.
 func (m *metaStore) check(probe string, all bool, want map[string]string) error {
-	inTx := func(tx *Tx) error { return checkReads(tx, probe, all, want) }
+	inTx := func(tx *Tx) error {
+		return errors.Join(checkReads(tx, probe, all, want), checkOrder(m.rng, tx, want, 1, func() string { return probe }))
+	}
 	switch m.rng.IntN(3) {
 	case 0:
 		return m.s.View(inTx)

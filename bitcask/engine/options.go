@@ -55,7 +55,8 @@ type Options struct {
 	// and Commit, and Put, Delete and Write are refused. Open and Close do not merge such a store,
 	// and its segments do not shrink with the room on its volume.
 	Replicated bool
-	// Ordered keeps the keys in order, for Range, Walk and ExpiredKeys. OpenReadOnly ignores it.
+	// Ordered sorts the keys in the background after Open and Adopt, for Walk and ExpiredKeys.
+	// Otherwise the first cursor sorts them. OpenReadOnly ignores the option.
 	Ordered bool
 	// FS lets tests simulate a disk; default the system's.
 	FS vfs.FS

@@ -27,12 +27,15 @@ type Item struct {
 // GetInto appends the value of key to buf and returns the extended slice. If buf has room, reading
 // a small value allocates no memory. After an error it returns buf unchanged.
 func (s *Store) GetInto(key, buf []byte) ([]byte, error) {
+	if err := s.awaitEarlierWrite(key); err != nil {
+		return buf, err
+	}
 	l := s.visible.readers.enter()
 	value, it, err := s.visible.read(key, buf, math.MaxInt)
 	l.leave() // readString may wait for somebody who waits for the lanes
 	if it.Kind == keyspace.Pieces {
-		value, it, err = s.readString(key)
-		value = append(buf, value...)
+		value, err = s.readString(key)
+		return append(buf, value...), err
 	}
 	if err == nil && (it.ExpireAt != 0 || it.Kind != keyspace.String) { // reading the clock takes up to a tenth of a get
 		err = it.liveString(s.Now())
@@ -167,12 +170,17 @@ func (v *liveData) look(key []byte, willRead bool) (keydir.Item, *segment, error
 
 // Len returns the number of keys, including expired ones that are not yet removed.
 func (s *Store) Len() int {
-	s.visible.RLock()
-	defer s.visible.RUnlock()
-	if s.visible.segments == nil {
+	_ = s.awaitEarlierWrites() // the Update that needs them gets the error
+	return s.visible.len()
+}
+
+func (v *liveData) len() int {
+	v.RLock()
+	defer v.RUnlock()
+	if v.segments == nil {
 		return 0
 	}
-	return s.visible.countsLocked().Keys
+	return v.countsLocked().Keys
 }
 
 // ScanKeys walks the keys in the order of their hashes. Begin with cursor 0. Each call passes about

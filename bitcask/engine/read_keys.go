@@ -7,49 +7,30 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/threshold"
 )
 
-// Commits wait while EachKey copies a page. A page ends after pageKeys keys or pageBytes bytes of
-// them, or else with the shard of the keydir in which that happens.
-const (
-	pageKeys  = 1024
-	pageBytes = 64 << 10
-)
-
 // EachKey calls fn once for each key of the pin that begins with prefix, also if it has expired.
-// fn runs without locks, and must not keep the key. Afterwards the pin can only be closed.
+// fn runs without locks, and must not keep the key.
 //
 // With inOrder, EachKey takes time only for the keys with the prefix, if the store has them sorted.
 // It may then leave out the keys between the present one and a Step.Seek. The calls of fn have no
 // certain order either way.
-//
-// If a commit changes a key before the walk reaches it, the keydir no longer has a version of the
-// pin's time, and the pin has noted the key. Otherwise the walk finds it, and the pin never notes
-// it.
 func (p *Pin) EachKey(prefix []byte, inOrder bool, fn func(key []byte, it Item) Step) error {
-	w := keyWalk{pin: p, prefix: prefix, inOrder: inOrder, from: prefix}
-	for p.walked < keydir.Shards {
+	w := &keyWalk{pin: p, prefix: prefix, inOrder: inOrder, from: prefix}
+	for !w.done {
 		if err := w.nextPage(); err != nil {
 			return err
 		}
-		start := 0
-		for _, found := range w.page {
-			step := fn(w.names[start:found.end:found.end], found.item)
+		for i, key := range w.page.keys {
+			it, exists := w.page.Item(i)
+			if !exists || !bytes.HasPrefix(key, prefix) {
+				continue
+			}
+			step := fn(key, it)
 			if step.Stop {
 				return nil
 			}
 			if w.inOrder && bytes.Compare(step.Seek, w.from) > 0 {
 				w.from = bytes.Clone(step.Seek)
 			}
-			start = found.end
-		}
-	}
-	for name, old := range p.old { // commits no longer change it
-		key := []byte(name)
-		if !bytes.HasPrefix(key, prefix) {
-			continue
-		}
-		step := fn(key, w.itemOf(old.segment, key, old.item))
-		if step.Stop {
-			break
 		}
 	}
 	return nil
@@ -60,78 +41,101 @@ type keyWalk struct {
 	pin     *Pin
 	prefix  []byte
 	inOrder bool
-	from    []byte // the keys below it are done
-
-	page  []foundKey
-	names []byte // the keys of the page, one after the other
-	seen  int    // keys that were examined for the page
-}
-
-type foundKey struct {
-	end  int // in keyWalk.names
-	item Item
+	from    []byte     // the keys below it are done
+	shards  *shardWalk // nil while the walk is in order
+	page    keyPage
+	step    int // how many keys the last page in order has asked for
+	done    bool
 }
 
 func (w *keyWalk) nextPage() error {
-	p, v := w.pin, &w.pin.store.visible
-	w.page, w.names, w.seen = w.page[:0], w.names[:0], 0
+	v, pg := &w.pin.store.visible, &w.page
 	v.RLock()
 	defer v.RUnlock()
 	if v.segments == nil {
 		return ErrClosed
 	}
-	// A flush takes keys out of the order, but leaves them in the keydir.
-	w.inOrder = w.inOrder && p.rest == nil && v.keys.Flushes() == p.flushes && v.orders.isComplete()
-	if w.inOrder {
-		w.ascendLocked(v)
+	w.inOrder = w.inOrder && w.pin.keepsOrderLocked() && v.orders.isComplete()
+	if !w.inOrder {
+		w.fillFromShardsLocked()
 		return nil
 	}
-	eachInShard, segments := v.keys.EachInShard, v.segments
-	if p.rest != nil {
-		eachInShard, segments = p.rest.view.EachInShard, p.rest.segments
-	}
-	for ; p.walked < keydir.Shards && !w.full(); p.walked++ {
-		eachInShard(p.walked, func(key []byte, it keydir.Item) {
-			w.seen++
-			if bytes.HasPrefix(key, w.prefix) && bytes.Compare(key, w.from) >= 0 {
-				w.add(segments, key, it)
-			}
-		})
+	w.step = min(max(2*w.step, keydir.PrefetchKeys), pageKeys)
+	pg.fillLocked(v, &v.orders.keys, w.pin, w.from, false, w.step)
+	w.done = !pg.more
+	if pg.more {
+		last := pg.keys[len(pg.keys)-1]
+		w.from, w.done = append(bytes.Clone(last), 0), !bytes.HasPrefix(last, w.prefix)
 	}
 	return nil
 }
 
-func (w *keyWalk) ascendLocked(v *liveData) {
-	var next []byte
-	v.ascend(&v.orders.keys, w.from, func(key []byte, it keydir.Item) bool {
-		if !bytes.HasPrefix(key, w.prefix) {
+// fillFromShardsLocked ends the page with the step in which it has looked at enough keys.
+func (w *keyWalk) fillFromShardsLocked() {
+	if w.shards == nil {
+		w.shards = &shardWalk{pin: w.pin, historyFrom: w.from}
+	}
+	pg := &w.page
+	pg.keys, pg.places, pg.names = pg.keys[:0], pg.places[:0], pg.names[:0]
+	for seen := 0; !w.shards.done && seen < threshold.Count(pageKeys) && len(pg.names) <= pageBytes; {
+		seen += w.shards.stepLocked(func(key []byte, place snapshotPlace) {
+			if !bytes.HasPrefix(key, w.prefix) || bytes.Compare(key, w.from) < 0 {
+				return
+			}
+			place.item.Stale = w.pin.flushes.Stale(key, place.item.Version) // a later flush does not count
+			start := len(pg.names)
+			pg.names = append(pg.names, key...)
+			pg.keys, pg.places = append(pg.keys, pg.names[start:len(pg.names):len(pg.names)]), append(pg.places, place)
+		})
+	}
+	w.done = w.shards.done
+}
+
+// shardWalk finds each key of a pin exactly once, in no order. It walks the shards of the keydir,
+// and then the history. There it takes only the values that were replaced before the walk reached
+// their shard, because it has found the others.
+type shardWalk struct {
+	pin         *Pin
+	reachedAt   []uint64 // for each shard that is done, the last entry that was visible then
+	historyFrom []byte   // the keys of the history below it are done
+	done        bool
+}
+
+// stepLocked passes the keys of a shard, or of a part of the history, to fn. It returns at how many
+// it has looked. The caller has read-locked visible.
+func (w *shardWalk) stepLocked(fn func(key []byte, place snapshotPlace)) (seen int) {
+	p := w.pin
+	if len(w.reachedAt) == keydir.Shards {
+		return w.stepInHistoryLocked(fn)
+	}
+	keys, segments := p.keysLocked()
+	keys.EachInShard(len(w.reachedAt), func(key []byte, it keydir.Item) {
+		seen++
+		if it.Version <= p.Index {
+			fn(key, snapshotPlace{it, segments[it.Segment]})
+		}
+	})
+	w.reachedAt = append(w.reachedAt, p.store.committer.point.Load().index)
+	return seen
+}
+
+func (w *shardWalk) stepInHistoryLocked(fn func(key []byte, place snapshotPlace)) (seen int) {
+	p := w.pin
+	var keys [][]byte
+	w.done = true
+	p.history.walk(w.historyFrom, false, func(key []byte) bool {
+		if len(keys) == threshold.Count(pageKeys) {
+			w.historyFrom, w.done = key, false
 			return false
 		}
-		if w.full() {
-			next = bytes.Clone(key)
-			return false
-		}
-		w.seen++
-		w.add(v.segments, key, it)
+		keys = append(keys, key)
 		return true
 	})
-	if next == nil {
-		w.pin.walked = keydir.Shards
-		return
+	for _, key := range keys {
+		old := p.history.find(key, p.Index)
+		if old != nil && old.replacedAt <= w.reachedAt[p.store.visible.keys.ShardOf(key)] {
+			fn(key, old.place)
+		}
 	}
-	w.from, w.pin.passed = next, next
-}
-
-func (w *keyWalk) full() bool { return w.seen >= threshold.Count(pageKeys) || len(w.names) > pageBytes }
-
-func (w *keyWalk) add(segments map[uint32]*segment, key []byte, it keydir.Item) {
-	if it.Version <= w.pin.Index {
-		w.names = append(w.names, key...)
-		w.page = append(w.page, foundKey{len(w.names), w.itemOf(segments[it.Segment], key, it)})
-	}
-}
-
-func (w *keyWalk) itemOf(seg *segment, key []byte, it keydir.Item) Item {
-	it.Stale = w.pin.flushes.Stale(key, it.Version) // a later flush does not count
-	return itemOf(seg, key, it)
+	return len(keys)
 }

@@ -19,7 +19,7 @@ func TestEachKeyShowsARenamedKeyOnce(t *testing.T) {
 			rng := seeded(t)
 			s, err := Open(t.TempDir(), &Options{Ordered: true})
 			must(t, err)
-			s.visible.awaitOrders(t.Context())
+			s.visible.completeOrders(t.Context())
 			var b Batch
 			want := map[string]bool{}
 			must(t, b.Put(keyspace.Level, []byte("2"), 0))

@@ -13,27 +13,38 @@ import (
 	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
+// readFunc is Store.Read, or the same at some moment. It may leave out a value above maxBytes.
+type readFunc func(key []byte, maxBytes int) ([]byte, Item, error)
+
 // readString returns the value of a live string, in either form.
-func (s *Store) readString(key []byte) ([]byte, Item, error) {
+func (s *Store) readString(key []byte) ([]byte, error) {
 	p := s.Pin()
 	defer p.Close()
-	return p.readString(key)
+	return readFunc(p.Read).string(key, p.Now)
 }
 
-func (p *Pin) readString(key []byte) ([]byte, Item, error) {
-	record, it, err := p.Read(key, math.MaxInt)
+// string returns the value of a string that is live at a time, in either form.
+func (read readFunc) string(key []byte, now int64) ([]byte, error) {
+	record, it, err := read(key, math.MaxInt)
 	if err == nil {
-		err = it.liveString(p.Now)
+		err = it.liveString(now)
 	}
 	if err != nil {
-		return nil, it, err
+		return nil, err
 	}
-	value, err := joinPieces(key, record, it.Kind, func(key []byte) ([]byte, error) {
-		node, _, err := p.Read(key, math.MaxInt)
+	return joinPieces(key, record, it.Kind, func(key []byte) ([]byte, error) {
+		node, _, err := read(key, math.MaxInt)
 		return node, err
 	})
-	it.ValueLen, it.Kind = len(value), keyspace.String
-	return value, it, err
+}
+
+// item is string without the value. It reads nothing from the disk.
+func (read readFunc) item(key []byte, now int64) (Item, error) {
+	_, it, err := read(key, -1)
+	if err != nil && !errors.Is(err, ErrTooLarge) {
+		return it, err
+	}
+	return it, it.liveString(now)
 }
 
 // stringScan is a scan that can read pieces.

@@ -1,10 +1,7 @@
 package engine
 
 import (
-	"bytes"
 	"fmt"
-	"slices"
-	"sync"
 
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
@@ -12,8 +9,8 @@ import (
 
 // Pin shows all keys as they were at one moment, for a reader that does not know its keys in
 // advance. Writers continue. While a pin is open, each commit notes the old place of the keys that
-// it replaces or deletes, and the files with these values stay. So close a pin soon. It is not safe
-// for concurrent use.
+// it replaces or deletes (pinHistory), and the files with these values stay. So close a pin soon.
+// It is not safe for concurrent use.
 //
 // A view of the keydir would do the same, but then writers copy its shards: with two million keys,
 // committing 2,048 writes takes 250 ms with a view, 1.4 ms with a pin, and 0.8 ms without either.
@@ -27,20 +24,8 @@ type Pin struct {
 
 	store   *Store
 	flushes *keyspace.Flushes // of the read snapshot
-	// The owner no longer needs the keys in the first walked shards of the keydir, nor those below
-	// passed. Both change with visible read-locked.
-	walked int
-	passed []byte
-	// Commits change these fields, with visible locked.
-	old map[string]snapshotPlace // the pin holds a reference for each
-	// rest has the other keys, once a clear or Adopt has dropped them all.
-	rest *scan
-}
-
-// pins are the open pins whose rest is nil. To use them, lock visible, or read-lock it and lock mu.
-type pins struct {
-	mu   sync.Mutex
-	open []*Pin
+	history *pinHistory
+	owned   []*oldValue // guarded by history.mu
 }
 
 // Pin returns a read snapshot of the present state. The caller must close it.
@@ -51,36 +36,10 @@ func (s *Store) Pin() *Pin {
 }
 
 func (s *Store) pinLocked() *Pin {
-	p := &Pin{Now: s.Now(), Index: s.committer.point.Load().index, store: s, flushes: s.visible.keys.Flushes()}
-	s.visible.pins.mu.Lock()
-	defer s.visible.pins.mu.Unlock()
-	s.visible.pins.open = append(s.visible.pins.open, p)
+	v := &s.visible
+	p := &Pin{Now: s.Now(), Index: s.committer.point.Load().index, store: s, flushes: v.keys.Flushes(), history: v.history}
+	p.history.openLocked(p)
 	return p
-}
-
-// keepForPinsLocked notes the item that a key had before the present commit.
-func (v *liveData) keepForPinsLocked(key []byte, old keydir.Item) {
-	for _, p := range v.pins.open {
-		done := bytes.Compare(key, p.passed) < 0 || (p.walked > 0 && v.keys.ShardOf(key) < p.walked)
-		if done || old.Version > p.Index {
-			continue
-		}
-		if p.old == nil {
-			p.old = map[string]snapshotPlace{}
-		}
-		seg := v.segments[old.Segment]
-		seg.acquire()
-		p.old[string(key)] = snapshotPlace{old, seg}
-	}
-}
-
-// detachPinsLocked must be called before the keydir drops all keys. The views cost writers nothing,
-// because the keydir does not change that memory again.
-func (v *liveData) detachPinsLocked() {
-	for _, p := range v.pins.open {
-		p.rest = p.store.beginScanLocked()
-	}
-	v.pins.open = nil
 }
 
 // findLocked returns where the value of a key was. The segment is nil if there was none.
@@ -91,17 +50,28 @@ func (p *Pin) findLocked(key []byte) snapshotPlace {
 }
 
 func (p *Pin) placeLocked(key []byte) snapshotPlace {
-	if place, ok := p.old[string(key)]; ok {
-		return place
-	}
-	get, segments := p.store.visible.keys.Get, p.store.visible.segments
-	if p.rest != nil {
-		get, segments = p.rest.view.Get, p.rest.segments
-	}
-	if it, ok := get(key); ok && it.Version <= p.Index {
+	keys, segments := p.keysLocked()
+	if it, ok := keys.Get(key); ok && it.Version <= p.Index {
 		return snapshotPlace{it, segments[it.Segment]}
 	}
+	if old := p.history.find(key, p.Index); old != nil {
+		return old.place
+	}
 	return snapshotPlace{}
+}
+
+// keyTable is the keydir, or a view of it.
+type keyTable interface {
+	Get(key []byte) (keydir.Item, bool)
+	EachInShard(shard int, fn func(key []byte, it keydir.Item))
+}
+
+// keysLocked returns where the values of the pin are that no commit has replaced.
+func (p *Pin) keysLocked() (keyTable, map[uint32]*segment) {
+	if rest := p.history.rest; rest != nil {
+		return rest.view, rest.segments
+	}
+	return p.store.visible.keys, p.store.visible.segments
 }
 
 // Lookup is Store.Lookup at the moment of the pin.
@@ -141,19 +111,4 @@ func (p *Pin) Read(key []byte, maxBytes int) ([]byte, Item, error) {
 }
 
 // Close releases the files. Call it exactly once.
-func (p *Pin) Close() {
-	s := p.store
-	s.visible.RLock()
-	s.visible.pins.mu.Lock()
-	if i := slices.Index(s.visible.pins.open, p); i >= 0 {
-		s.visible.pins.open = slices.Delete(s.visible.pins.open, i, i+1)
-	}
-	s.visible.pins.mu.Unlock()
-	s.visible.RUnlock()
-	for _, place := range p.old {
-		place.segment.release(s.fs, s.path)
-	}
-	if p.rest != nil {
-		p.rest.end()
-	}
-}
+func (p *Pin) Close() { p.history.close(p) }

@@ -24,6 +24,9 @@ import (
 // meanwhile. During the first step, a writer copies the part of the keydir that it changes, about a
 // thousandth. Files that a merge replaces stay until the scan ends.
 func (s *Store) Scan(prefix []byte, fn func(key, value []byte) error) error {
+	if err := s.awaitEarlierWrites(); err != nil {
+		return err
+	}
 	sc, err := s.beginStringScan()
 	if err != nil {
 		return err
@@ -37,7 +40,7 @@ func (s *Store) Scan(prefix []byte, fn func(key, value []byte) error) error {
 func (sc *scan) each(prefix []byte, wanted func(keyspace.Kind) bool, note func(key []byte, it keydir.Item), fn func(r *disk.Record) error) error {
 	var places []scanPlace
 	if len(prefix) == 0 {
-		places = make([]scanPlace, 0, sc.store.Len())
+		places = make([]scanPlace, 0, sc.store.visible.len())
 	}
 	sc.view.Range(prefix, func(key []byte, it keydir.Item) {
 		if wanted(it.Kind) && !(Item{ExpireAt: expiryOf(it)}).Expired(sc.now) {

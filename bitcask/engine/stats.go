@@ -19,7 +19,7 @@ type Stats struct {
 	TombstoneBytes int64 // size of the deletes that must be kept for now
 	PinnedBytes    int64 // size of segments that only saved checkpoints keep
 	KeydirBytes    int64 // memory of the keydir, which is outside the garbage-collected heap
-	OrderBytes     int64 // memory for Options.Ordered; 0 until the keys are sorted
+	OrderBytes     int64 // memory for the order of the keys; 0 until they are sorted
 	LogBytes       int64 // size of the entries that are still needed as log
 	LogEntries     uint64
 	LogFirst       uint64 // first entry that is still needed as log, 0 if there is none
@@ -71,8 +71,9 @@ func (h *syncStats) snapshot() SyncHistogram {
 	return out
 }
 
-// Stats returns figures about the store. It does not wait for the disk.
+// Stats returns figures about the store. It waits for the disk only beside an Update.
 func (s *Store) Stats() Stats {
+	_ = s.awaitEarlierWrites() // the Update that needs them gets the error
 	st := Stats{
 		Syncs: s.syncer.times.snapshot(), Merges: s.merges.count.Load(), MergedBytes: s.merges.writtenBytes.Load(),
 		DiskFull: s.health.full.Load(), ScrubPasses: s.scrubber.passes.Load(), ScrubbedBytes: s.scrubber.readBytes.Load(),

@@ -188,7 +188,10 @@ func newStore(dir string, opts Options) *Store {
 	s.health = health{config: cfg}
 	s.syncer = syncer{health: &s.health}
 	s.log = logIndex{config: cfg, point: point}
-	s.visible = liveData{config: cfg, keys: keydir.New(opts.HashSeed), segments: map[uint32]*segment{}, sortNow: wait.NewSignal(), cache: disk.NewPageCache()}
+	s.visible = liveData{
+		config: cfg, keys: keydir.New(opts.HashSeed), segments: map[uint32]*segment{},
+		history: new(pinHistory), sortNow: wait.NewSignal(), cache: disk.NewPageCache(),
+	}
 	s.files = fileSet{
 		config: cfg, point: point, health: &s.health, syncer: &s.syncer, log: &s.log, visible: &s.visible,
 		noteNow: wait.NewSignal(),

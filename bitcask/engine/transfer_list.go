@@ -10,7 +10,6 @@ import (
 	"slices"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/bitcask/internal/keydir"
 	"github.com/raftcask/raftcask/bitcask/internal/offheap"
 )
 
@@ -69,31 +68,25 @@ func (s *Store) listLive(ctx context.Context) (*liveList, error) {
 	return l, nil
 }
 
-// collect finds the record of each key of a pin exactly once. It walks the keydir shard by shard,
-// and commits wait for one shard at most. If a commit changes a key before the walk reaches it, the
-// keydir no longer has a version of the pin's time, and the pin has noted the record. Otherwise the
-// walk finds the record, wherever a merge has moved it, and the pin never notes it.
+// collect finds the record of each key of a pin exactly once, wherever a merge has moved it.
 func (l *liveList) collect(ctx context.Context, pin *Pin, keys int) (err error) {
 	if l.records, l.free, err = offheap.NewArray[liveRecord](keys); err != nil {
 		return err
 	}
 	found := 0
-	add := func(key []byte, it keydir.Item, seg *segment) {
-		if found < keys {
-			l.records[found] = liveRecord{it.Version, it.Offset, it.Size, crc32.Checksum(key, disk.Castagnoli), uint16(len(key)), l.hold(seg)}
+	add := func(key []byte, place snapshotPlace) {
+		if it := place.item; found < keys {
+			l.records[found] = liveRecord{it.Version, it.Offset, it.Size, crc32.Checksum(key, disk.Castagnoli), uint16(len(key)), l.hold(place.segment)}
 		}
 		found++
 	}
-	for shard := range keydir.Shards {
+	for w := (&shardWalk{pin: pin}); !w.done; {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if err := l.walk(pin, shard, add); err != nil {
+		if err := l.step(w, add); err != nil {
 			return err
 		}
-	}
-	for key, old := range pin.old { // commits no longer change it
-		add([]byte(key), old.item, old.segment)
 	}
 	switch {
 	case found != keys:
@@ -104,22 +97,17 @@ func (l *liveList) collect(ctx context.Context, pin *Pin, keys int) (err error) 
 	return nil
 }
 
-func (l *liveList) walk(pin *Pin, shard int, add func(key []byte, it keydir.Item, seg *segment)) error {
+func (l *liveList) step(w *shardWalk, add func(key []byte, place snapshotPlace)) error {
 	v := &l.store.visible
 	v.RLock()
 	defer v.RUnlock()
 	switch {
 	case v.segments == nil:
 		return ErrClosed
-	case pin.rest != nil:
+	case w.pin.history.rest != nil:
 		return errors.New("all keys were deleted or replaced meanwhile")
 	}
-	v.keys.EachInShard(shard, func(key []byte, it keydir.Item) {
-		if it.Version <= pin.Index {
-			add(key, it, v.segments[it.Segment])
-		}
-	})
-	pin.walked = shard + 1
+	w.stepLocked(add)
 	return nil
 }
 

@@ -1,17 +1,13 @@
 package engine
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
-	"math"
 	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/raftcask/raftcask/bitcask/internal/disk"
 )
 
 // The functions of Update run one at a time, and no other write is appended meanwhile. They see the
@@ -26,11 +22,11 @@ type updates struct {
 	// functions is odd from the start of a function until its entry is appended. It becomes odd
 	// with appender.mu held.
 	functions atomic.Uint64
+	// earlier is the last entry before the running function, or 0 if none runs.
+	earlier atomic.Uint64
 }
 
 const (
-	// maxPendingRecords limits what each read of an Update has to search.
-	maxPendingRecords = 1024
 	// stuckTime is how long a function may hold up the other writers before the log says so.
 	stuckTime = 10 * time.Second
 	// insideTime is how long a call from inside a function waits for the turn. It may well get the
@@ -38,21 +34,8 @@ const (
 	insideTime = time.Second
 )
 
-// Update calls fn with a transaction that reads and writes. If fn returns nil, all its writes are
-// applied together, and Update returns when they are as durable as Options.Durability says. A crash
-// leaves all of them or none. If fn returns an error or panics, none is applied.
-//
-// fn runs exactly once, in the caller's goroutine. The functions of all Updates run one at a time,
-// and Put, Delete and Write wait for them too. So transactions are serializable, and never conflict.
-// Keep fn short. Concurrent Updates share their syncs.
-//
-// Inside fn, use tx. The store's own reads work there, but do not see the writes of tx. Its Put,
-// Delete, Write, Update, Merge and Close return ErrInsideUpdate after a second. Don't wait in fn for
-// another goroutine that calls these: both would wait for ever, and only the log would say so. Calls
-// of another store work, but get the same error if they wait for one of its functions for a second.
-//
-// A transaction may write 80 MiB, with 20 bytes for each write. A replicated store returns
-// ErrReplicated.
+// Update calls fn with a transaction that reads and writes, and applies all of its writes or none.
+// The package bitcask has the rules. A replicated store returns ErrReplicated.
 func (s *Store) Update(fn func(tx *Tx) error) error {
 	if s.opts.Replicated {
 		return ErrReplicated
@@ -80,6 +63,7 @@ func (s *Store) updateInTurn(fn func(tx *Tx) error) (ran bool, err error) {
 		return false, err
 	}
 	defer u.functions.Add(1)
+	defer u.earlier.Store(0)
 	tx := &Tx{store: s, now: s.Now(), written: map[string]txWrite{}}
 	if err := tx.run(fn); err != nil || tx.batch.Len() == 0 {
 		return true, err
@@ -101,11 +85,12 @@ func (s *Store) beginFunction() error {
 	if err := s.health.writable(); err != nil {
 		return err
 	}
-	if s.committer.pendingRecords() > maxPendingRecords {
+	if !s.committer.pendingIsFew() {
 		if err := s.commitAll(); err != nil {
 			return err
 		}
 	}
+	s.updates.earlier.Store(s.log.lastLocked())
 	s.updates.functions.Add(1)
 	return nil
 }
@@ -117,7 +102,7 @@ func (tx *Tx) run(fn func(tx *Tx) error) (err error) {
 	})
 	defer func() {
 		stuck.Stop()
-		err = cmp.Or(err, tx.end())
+		err = tx.end(err)
 	}()
 	return callFunction(fn, tx)
 }
@@ -162,57 +147,6 @@ func (s *Store) settle() error {
 		return err
 	}
 	return s.commitOwn(last)
-}
-
-// readLatest is Get for the function of an Update: it also sees the entries that wait for their
-// sync. No entry is added to those meanwhile.
-func (s *Store) readLatest(key []byte, now int64) (value []byte, err error) {
-	var it Item
-	pending := false
-	s.committer.eachPending(func(r *disk.Change, seg *segment) bool {
-		if pending = r.Flags&disk.FlagClear != 0 || bytes.Equal(r.Key, key); !pending {
-			return true
-		}
-		if it, err = (Item{ExpireAt: r.ExpireAt, Kind: r.Flags.Kind()}), ErrNotFound; r.Flags&(disk.FlagClear|disk.FlagDelete) == 0 {
-			value, err = s.visible.cache.Value(seg.Segment, r.Offset, r.Size, r.ExpireAt, key, nil, nil)
-		}
-		return false
-	})
-	if !pending {
-		value, it, err = s.Read(key, math.MaxInt)
-	}
-	if err = cmp.Or(err, it.liveString(now)); err != nil {
-		return nil, err
-	}
-	return joinPieces(key, value, it.Kind, func(key []byte) ([]byte, error) {
-		node, _, err := s.Read(key, math.MaxInt) // only a node writes pieces, so these are not pending
-		return node, err
-	})
-}
-
-// eachPending calls fn for the records that are appended and not visible yet, the newest first,
-// until fn returns false. Commits wait meanwhile.
-func (c *committer) eachPending(fn func(r *disk.Change, in *segment) (more bool)) {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	c.queue.Lock()
-	defer c.queue.Unlock()
-	for _, p := range slices.Backward(c.pending) {
-		for i := len(p.Records) - 1; i >= 0; i-- {
-			if !fn(&p.Records[i], p.segment) {
-				return
-			}
-		}
-	}
-}
-
-func (c *committer) pendingRecords() (records int) {
-	c.queue.Lock()
-	defer c.queue.Unlock()
-	for _, p := range c.pending {
-		records += len(p.Records)
-	}
-	return records
 }
 
 // refuseInside returns ErrInsideUpdate to a caller that would wait for its own function. Go does not

@@ -15,13 +15,15 @@ import (
 type liveData struct {
 	*config
 	sortNow wait.Signal // for sortKeys
+	sorting sync.Mutex  // held by the goroutine that runs the sorter; lock it before visible
 	cache   *disk.PageCache
 
 	sync.RWMutex
 	keys     *keydir.Keydir
-	orders   *orders             // nil without Options.Ordered
+	orders   *orders             // nil until somebody needs them
 	segments map[uint32]*segment // the live set; replaced, never changed
-	interim  *interim            // nil unless Adopt is loading keys; see rlockKeys
+	history  *pinHistory
+	interim  *interim // nil unless Adopt is loading keys; see rlockKeys
 
 	// published is a copy of keys and segments for gets, which take no lock.
 	published atomic.Pointer[shown]
@@ -30,7 +32,6 @@ type liveData struct {
 	batches   atomic.Uint64
 	replacing atomic.Bool // see Adopting
 	readers   readers
-	pins      pins
 }
 
 // liveSegments returns the current live set.

@@ -12,7 +12,7 @@ func (s *Store) IndexBytes() (bytes int64, exact bool) {
 	}
 	bytes, o := s.visible.keys.NeededBytes(), s.visible.orders
 	switch {
-	case !s.opts.Ordered:
+	case o == nil:
 		return bytes, true
 	case !o.isComplete():
 		return bytes, false

@@ -2,10 +2,9 @@ package engine
 
 import (
 	"bytes"
-	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
+	"sync/atomic"
 
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
 	"github.com/raftcask/raftcask/bitcask/internal/order"
@@ -14,20 +13,20 @@ import (
 )
 
 // ErrUnordered means that the store does not have its keys in order: Options.Ordered is not set, or
-// the store is still sorting them after Open or Adopt.
+// the store is still sorting them after Open or Adopt. Transactions sort the keys, or wait.
 var ErrUnordered = errors.New("bitcask: the keys are not in order")
 
 // orders has the keys in the order of their bytes, and in the order of their expiry. Both are made
 // from the keydir, so nothing about them is on disk. Commits change them while visible is locked.
-// Until they are complete, sortKeys adds to them while visible is read-locked, and no other reader
+// Until they are complete, the sorter adds to them while visible is read-locked, and no other reader
 // looks at them.
 type orders struct {
 	keys     order.Set
-	queues   order.Set     // the keys of lists, sorted sets and streams once more; see WalkQueues
-	expiries order.Set     // of expiryItems
-	timers   order.Set     // the same for the timers of leases, which must not wait behind other keys
-	complete chan struct{} // closed when the sets have all keys
-	sorter   *sorter       // nil from then on
+	queues   order.Set   // the keys of lists, sorted sets and streams once more; see WalkQueues
+	expiries order.Set   // of expiryItems
+	timers   order.Set   // the same for the timers of leases, which must not wait behind other keys
+	complete atomic.Bool // the sets have all keys
+	sorter   *sorter     // nil from then on
 }
 
 // expiryItem is an expiry time in 6 bytes, and then the hash of its key, by which the keydir finds
@@ -112,42 +111,28 @@ func (o *orders) clear() {
 	}
 }
 
-func (o *orders) isComplete() bool {
-	if o == nil {
-		return false
-	}
-	select {
-	case <-o.complete:
-		return true
-	default:
-		return false
-	}
-}
+func (o *orders) isComplete() bool { return o != nil && o.complete.Load() }
 
-// successor returns empty orders that can take the place of o. Whoever waits for o to be complete
-// then waits for them.
+// successor returns empty orders that can take the place of o.
 func (o *orders) successor() *orders {
-	switch {
-	case o == nil:
+	if o == nil {
 		return nil
-	case o.isComplete():
-		return &orders{complete: make(chan struct{})}
 	}
-	return &orders{complete: o.complete}
+	return new(orders)
 }
 
-// beginOrdersLocked begins to fill the empty orders of a new keydir, if the store keeps any.
+// beginOrdersLocked begins to fill empty orders from the keydir, if the store keeps any.
 func (v *liveData) beginOrdersLocked() {
-	if !v.opts.Ordered {
-		return
-	}
-	if v.orders == nil {
-		v.orders = &orders{complete: make(chan struct{})}
+	if v.orders == nil && v.opts.Ordered {
+		v.orders = new(orders)
 	}
 	o := v.orders
+	if o == nil {
+		return
+	}
 	o.keys.Source, o.queues.Source = sourceOf(v.keys), sourceOf(v.keys)
 	if v.keys.Len() == 0 {
-		close(o.complete)
+		o.complete.Store(true)
 		return
 	}
 	o.sorter = &sorter{visible: v, orders: o}
@@ -276,87 +261,6 @@ func (v *liveData) ascend(set *order.Set, from []byte, fn func(key []byte, it ke
 		return more
 	})
 	pass()
-}
-
-// rangeStep is how many keys Range looks at while commits wait.
-const rangeStep = 512
-
-// Range calls fn for every live key that begins with prefix, in the order of the keys. It needs
-// Options.Ordered, and waits until the keys are sorted. An error from fn ends it and is returned.
-//
-// Range takes time only for the keys that it finds. Unlike Scan, it does not show one read
-// snapshot: a key that is written meanwhile may have its old or its new value. fn may call the
-// store.
-func (s *Store) Range(prefix []byte, fn func(key, value []byte) error) error {
-	if !s.opts.Ordered || s.readOnly {
-		return fmt.Errorf("%w: use Open with Options.Ordered", ErrUnordered)
-	}
-	for from, more := prefix, true; more; {
-		seen := 0
-		m, err := s.Walk(from, func(key []byte, _ Item) Step {
-			if !bytes.HasPrefix(key, prefix) {
-				return Step{Stop: true}
-			}
-			seen++
-			return Step{Take: true, Stop: seen == rangeStep}
-		})
-		if errors.Is(err, ErrUnordered) {
-			if s.visible.awaitOrders(s.ctx) {
-				continue
-			}
-			err = ErrClosed
-		}
-		if err != nil {
-			return err
-		}
-		more = seen == rangeStep
-		if more {
-			from = append(bytes.Clone(m.keys[seen-1]), 0)
-		}
-		if err := s.eachStringOf(m, fn); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// awaitOrders returns true when the keys are sorted, or false when ctx ends.
-func (v *liveData) awaitOrders(ctx context.Context) bool {
-	v.RLock()
-	complete := v.orders.complete
-	v.RUnlock()
-	select {
-	case <-complete:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
-// eachStringOf passes the live strings of a read snapshot to fn, and closes it. The snapshot lacks
-// the pieces of a long bitmap, so fn gets the present value of such a key.
-func (s *Store) eachStringOf(m *Moment, fn func(key, value []byte) error) error {
-	defer m.Close()
-	for i, key := range m.keys {
-		it, _ := m.Item(i)
-		if it.liveString(m.Now) != nil {
-			continue
-		}
-		value, err := m.Read(i)
-		if it.Kind == keyspace.Pieces {
-			value, _, err = s.readString(key)
-		}
-		if errors.Is(err, ErrNotFound) || errors.Is(err, ErrCollection) {
-			continue
-		}
-		if err == nil {
-			err = fn(key, value)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // ExpiredKeys returns the keys that have expired at a time, the earliest first. It stops at limit

@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -64,15 +63,6 @@ func TestOrderFollowsEveryWrite(t *testing.T) {
 			t.Fatalf("round %d: %d keys have expired, want %d, or other ones", round, len(due), len(want))
 		}
 		must(t, s.Close())
-	}
-}
-
-func TestRangeNeedsTheOption(t *testing.T) {
-	s, err := Open(t.TempDir(), nil)
-	must(t, err)
-	defer s.Close()
-	if err := s.Range(nil, nil); !errors.Is(err, ErrUnordered) {
-		t.Errorf("got %v", err)
 	}
 }
 

@@ -18,7 +18,7 @@ const (
 )
 
 // sorter completes the orders from the keydir, in rounds. A round collects a part of the keys, sorts
-// them, and inserts them. Only the goroutine of sortKeys uses a sorter.
+// them, and inserts them. Only the goroutine that holds liveData.sorting uses a sorter.
 type sorter struct {
 	visible *liveData
 	orders  *orders
@@ -37,13 +37,33 @@ func (v *liveData) sortKeys(ctx context.Context) {
 			return
 		case <-v.sortNow:
 		}
-		v.RLock()
-		t := v.orders.sorter
-		v.RUnlock()
-		for more := t != nil; more; {
-			more = t.round(ctx)
-		}
+		v.completeOrders(ctx)
 	}
+}
+
+// completeOrders sorts the keys, or waits for the goroutine that does so. A store without
+// Options.Ordered keeps its keys in order from then on. The orders stay incomplete if the store is
+// closed meanwhile, or gets another keydir.
+func (v *liveData) completeOrders(ctx context.Context) {
+	v.sorting.Lock()
+	defer v.sorting.Unlock()
+	t := v.takeSorter()
+	for more := t != nil; more; {
+		more = t.round(ctx)
+	}
+}
+
+func (v *liveData) takeSorter() *sorter {
+	v.Lock()
+	defer v.Unlock()
+	if v.segments == nil || v.interim != nil {
+		return nil
+	}
+	if v.orders == nil {
+		v.orders = new(orders)
+		v.beginOrdersLocked()
+	}
+	return v.orders.sorter
 }
 
 // round sorts a part of the keys, and reports whether another round must follow.
@@ -122,6 +142,6 @@ func (t *sorter) finish(*keydir.Keydir) (more bool) {
 		b.Close()
 	}
 	t.orders.sorter = nil
-	close(t.orders.complete)
+	t.orders.complete.Store(true)
 	return false
 }

@@ -4,20 +4,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/buffer"
 )
-
-// PutWithTTL is Put for a value that expires after ttl, which must be at least a millisecond.
-func (s *Store) PutWithTTL(key, value []byte, ttl time.Duration) error {
-	if err := checkTTL(ttl); err != nil {
-		return err
-	}
-	return s.put(key, value, s.Now()+ttl.Milliseconds())
-}
 
 func (s *Store) put(key, value []byte, expireAt int64) error {
 	if err := s.checkValue(len(value)); err != nil {
@@ -179,8 +170,6 @@ const MaxKeyBytes = disk.MaxKeyBytes
 // Batch collects the records of one log entry, which become visible together or not at all. The
 // zero value is an empty batch that is valid in any term. If a key occurs twice, the later record
 // wins. A Batch is not safe for concurrent use.
-//
-// Batch was made for Raft. An application should use [Store.Update] instead.
 type Batch struct {
 	buf      []byte // header and records, as on disk
 	count    int

@@ -1,7 +1,6 @@
 package order
 
 import (
-	"bytes"
 	"encoding/binary"
 	"hash/maphash"
 )
@@ -88,14 +87,6 @@ func (s *Set) lengthen(l *leaf, at int, newKey []byte) {
 	}
 	s.removeAt(l, at)
 	s.insertCut(l, l.search(whole), whole, commonBytes(whole, newKey))
-}
-
-// notBelow reports whether the key for which stored bytes and their tag stand is not below another.
-func (s *Set) notBelow(stored []byte, tag Tag, other []byte) bool {
-	if !tag.IsZero() && bytes.HasPrefix(other, stored) {
-		stored = s.Source.Key(tag)
-	}
-	return bytes.Compare(stored, other) >= 0
 }
 
 // commonBytes returns how many bytes two keys have in common at their beginning.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/raftcask/raftcask/bitcask/internal/offheap"
 )
@@ -54,6 +55,35 @@ func (l *leaf) entry(at int) entry {
 
 // key turns the key before the entry into the entry's key.
 func (e *entry) key(before []byte) []byte { return append(before[:e.shared], e.rest...) }
+
+// offsets appends the offsets of the entries before the offset end.
+func (l *leaf) offsets(list []int32, end int) []int32 {
+	b := l.block.Mem[:l.size]
+	for at := 0; at < end; {
+		list = append(list, int32(at))
+		size, start := int(b[at+1]), at+2
+		if b[at]|b[at+1] >= 0x80 { // one of the numbers has several bytes
+			_, size, start = header(b, at)
+		}
+		at = start + size>>1
+	}
+	return list
+}
+
+// lastKey returns the entry at the last offset, and its key in the memory of known, which is a
+// beginning of that key. It takes the other bytes from as few earlier entries as it needs.
+func (l *leaf) lastKey(offsets []int32, known []byte) ([]byte, entry) {
+	last := l.entry(int(offsets[len(offsets)-1]))
+	missingBelow := last.shared + len(last.rest)
+	key := slices.Grow(known, missingBelow-len(known))[:missingBelow]
+	for i := len(offsets) - 1; missingBelow > len(known); i-- {
+		if e := l.entry(int(offsets[i])); e.shared < missingBelow {
+			copy(key[e.shared:missingBelow], e.rest)
+			missingBelow = e.shared
+		}
+	}
+	return key, last
+}
 
 // place is where a key is in a leaf, or where it belongs.
 type place struct {

@@ -87,11 +87,13 @@ func compareWithMap(t *testing.T, cut bool) {
 				return true
 			})
 		}
-		for _, from := range []string{"", randomKey(), randomKey(), sorted[len(sorted)/2]} {
-			var got []string
-			s.Ascend([]byte(from), func(key []byte) bool { got = append(got, string(key)); return true })
-			if i, _ := slices.BinarySearch(sorted, from); !slices.Equal(got, sorted[i:]) {
-				t.Fatalf("round %d: %d keys from %.20q on, want %d, or other ones", round, len(got), from, len(sorted)-i)
+		for _, bound := range []string{"", randomKey(), randomKey(), sorted[len(sorted)/2]} {
+			compareWalks(t, &s, sorted, bound, len(sorted))
+		}
+		for range 300 {
+			key := sorted[rng.IntN(len(sorted))]
+			for _, bound := range []string{key, key + "\x00", key[:rng.IntN(len(key)+1)], key[:rng.IntN(len(key)+1)] + "b"} {
+				compareWalks(t, &s, sorted, bound, 3)
 			}
 		}
 	}
@@ -103,6 +105,24 @@ func compareWithMap(t *testing.T, cut bool) {
 	}
 	if s.Clear(); s.Bytes() != 0 {
 		t.Errorf("a cleared set holds %d bytes", s.Bytes())
+	}
+}
+
+// compareWalks checks the first n keys on each side of a bound.
+func compareWalks(t *testing.T, s *Set, sorted []string, bound string, n int) {
+	t.Helper()
+	i, _ := slices.BinarySearch(sorted, bound)
+	above, below := sorted[i:], slices.Clone(sorted[max(0, i-n):i])
+	if bound == "" {
+		below = slices.Clone(sorted)
+	}
+	slices.Reverse(below)
+	for back, want := range map[bool][]string{false: above, true: below} {
+		var got []string
+		s.Walk([]byte(bound), back, func(key []byte) bool { got = append(got, string(key)); return len(got) < n })
+		if want = want[:min(n, len(want))]; !slices.Equal(got, want) {
+			t.Fatalf("from %.20q, backwards %t: %d keys, want %d, or other ones", bound, back, len(got), len(want))
+		}
 	}
 }
 

@@ -33,7 +33,7 @@ var checkerChanges = []change{
 	}},
 	// Ranges and the sweep of expired keys use the keys from before a snapshot.
 	{"stale-order-after-snapshot", simulation, `whole order`, edits{
-		{"bitcask/engine/checkpoint_adopt.go", `s.visible.beginOrdersLocked()`, `close(s.visible.orders.complete)`},
+		{"bitcask/engine/checkpoint_adopt.go", `s.visible.beginOrdersLocked()`, `s.visible.orders.complete.Store(true)`},
 	}},
 	// A power cut after a merge loses what the merge has copied.
 	{"merge-not-synced", simulation, `on the disks`, edits{

@@ -1,0 +1,79 @@
+package engine
+
+import (
+	"bytes"
+	"errors"
+	"iter"
+)
+
+// Ascend yields the keys from from up to, but not including, to, with their values. An empty bound
+// is open. A read that fails ends the loop, and fails the transaction.
+func (tx *Tx) Ascend(from, to []byte) iter.Seq2[[]byte, []byte] {
+	return tx.loop(from, to, (*Cursor).Next)
+}
+
+// Descend yields the keys of Ascend in reverse order.
+func (tx *Tx) Descend(from, to []byte) iter.Seq2[[]byte, []byte] {
+	return tx.loop(from, to, (*Cursor).Prev)
+}
+
+func (tx *Tx) loop(from, to []byte, move func(*Cursor) bool) iter.Seq2[[]byte, []byte] {
+	from, to = bytes.Clone(from), bytes.Clone(to)
+	return func(yield func(key, value []byte) bool) {
+		tx.mu.Lock()
+		c := &Cursor{tx: tx, low: from, high: to, records: tx.batch.Len()}
+		tx.mu.Unlock()
+		for move(c) {
+			value, err := c.Value()
+			switch {
+			case errors.Is(err, ErrNotFound): // another goroutine has just deleted the key
+			case err != nil:
+				tx.mu.Lock()
+				_ = tx.failLocked(err)
+				tx.mu.Unlock()
+				return
+			case !yield(c.Key(), value):
+				return
+			}
+		}
+	}
+}
+
+// Scan calls fn for every key that begins with prefix, as Ascend finds them. An error from fn ends
+// the scan and is returned.
+func (tx *Tx) Scan(prefix []byte, fn func(key, value []byte) error) error {
+	if err := tx.err(); errors.Is(err, ErrTxDone) {
+		return err
+	}
+	for key, value := range tx.Ascend(prefix, prefixEnd(prefix)) {
+		if err := fn(key, value); err != nil {
+			return err
+		}
+	}
+	return tx.err()
+}
+
+// Range is Tx.Scan in a View.
+func (s *Store) Range(prefix []byte, fn func(key, value []byte) error) error {
+	return s.View(func(tx *Tx) error { return tx.Scan(prefix, fn) })
+}
+
+// err returns why the transaction has ended or failed, or nil.
+func (tx *Tx) err() error {
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	if tx.done {
+		return ErrTxDone
+	}
+	return tx.failed
+}
+
+// prefixEnd returns the lowest key that is above all keys with a prefix, or nil if there is none.
+func prefixEnd(prefix []byte) []byte {
+	for i := len(prefix) - 1; i >= 0; i-- {
+		if prefix[i] < 0xff {
+			return append(bytes.Clone(prefix[:i]), prefix[i]+1)
+		}
+	}
+	return nil
+}
