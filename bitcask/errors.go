@@ -39,7 +39,7 @@ var (
 	// ErrNotEmpty: the target directory is not empty. Nothing was changed.
 	ErrNotEmpty = engine.ErrNotEmpty
 
-	// ErrReplicated: the store belongs to a raftcask node, so only its cluster may write to it.
+	// ErrReplicated: a direct write to a store that a raftcask node has open.
 	ErrReplicated = engine.ErrReplicated
 	// ErrCollection: in the store of a raftcask node, the key holds a list or another collection.
 	ErrCollection = engine.ErrCollection

@@ -44,7 +44,7 @@ type keyWalk struct {
 	from    []byte     // the keys below it are done
 	shards  *shardWalk // nil while the walk is in order
 	page    keyPage
-	step    int // how many keys the last page in order has asked for
+	passed  int // keys in the pages that were in order
 	done    bool
 }
 
@@ -60,8 +60,8 @@ func (w *keyWalk) nextPage() error {
 		w.fillFromShardsLocked()
 		return nil
 	}
-	w.step = min(max(2*w.step, keydir.PrefetchKeys), pageKeys)
-	pg.fillLocked(v, &v.orders.keys, w.pin, w.from, false, w.step)
+	pg.fillLocked(v, &v.orders.keys, w.pin, w.from, false, nextPageKeys(w.passed))
+	w.passed += len(pg.keys)
 	w.done = !pg.more
 	if pg.more {
 		last := pg.keys[len(pg.keys)-1]

@@ -17,6 +17,15 @@ const (
 	pageBytes = 64 << 10
 )
 
+// firstPageKeys is the size of the first page of a walk. Each key costs two waits for memory, so
+// pages begin small, and grow by half of what the walk has passed.
+const firstPageKeys = 10
+
+// nextPageKeys returns the size of a page that follows the given number of keys.
+func nextPageKeys(passed int) int {
+	return min(max(firstPageKeys, passed/2), threshold.Count(pageKeys))
+}
+
 // keyPage has neighboring keys of a pin or of the present state, in ascending or descending order.
 // It may also have keys that are missing in that state: their places have no segment.
 //
@@ -33,7 +42,6 @@ type keyPage struct {
 // the present state. The set must have all keys of that state, except those in the pin's history.
 // The caller has read-locked visible.
 func (pg *keyPage) fillLocked(v *liveData, set *order.Set, pin *Pin, bound []byte, back bool, n int) {
-	n = min(n, threshold.Count(pageKeys))
 	pg.keys, pg.places, pg.names = slices.Grow(pg.keys[:0], n), slices.Grow(pg.places[:0], n), pg.names[:0]
 	pg.shown, pg.cache, pg.more = v.published.Load(), v.cache, false
 	pg.fetched.Store(0)
@@ -109,14 +117,14 @@ func (v *liveData) placeLocked(pin *Pin, key []byte) snapshotPlace {
 // errMoved means that a merge may have moved a value since its page was filled.
 var errMoved = errors.New("the value may have moved")
 
-// value reads the record of the i-th key, or returns errMoved.
-func (pg *keyPage) value(v *liveData, i int) ([]byte, error) {
+// appendValue is Moment.ReadInto, but may return errMoved.
+func (pg *keyPage) appendValue(v *liveData, i int, buf []byte) ([]byte, error) {
 	l := v.readers.enter() // keeps the segments open that a merge replaces from now on
 	defer l.leave()
 	if v.published.Load() != pg.shown {
-		return nil, errMoved
+		return buf, errMoved
 	}
-	return pg.Read(i)
+	return pg.ReadInto(i, buf)
 }
 
 // keepsOrderLocked reports whether the store's order has all keys of the pin that are not in its

@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"errors"
 	"math"
+	"slices"
 
 	"github.com/google/btree"
 
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
-	"github.com/raftcask/raftcask/bitcask/internal/keydir"
 	"github.com/raftcask/raftcask/bitcask/internal/order"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
@@ -24,14 +24,15 @@ type Cursor struct {
 	low, high []byte
 	records   int
 
-	at    position
-	key   []byte // at a key, and while a move looks for one
-	paged bool   // the key is the one before next in the page, and not in the overlay
+	at     position
+	key    []byte // at a key, and while a move looks for one
+	paged  bool   // the key is the one before next in the page, and not in the overlay
+	stored Item   // of such a key
 
-	page keyPage
-	back bool // the direction of the page
-	next int  // the first candidate in the page that the cursor has not passed
-	step int  // how many keys the page has asked for
+	page   keyPage
+	back   bool // the direction of the page
+	next   int  // the first candidate in the page that the cursor has not passed
+	passed int  // keys in the earlier pages since the last jump or turn
 }
 
 type position uint8
@@ -87,6 +88,15 @@ func (c *Cursor) Key() []byte {
 
 // Value returns a copy of the key's value.
 func (c *Cursor) Value() ([]byte, error) {
+	value, err := c.valueAfter(nil)
+	if err != nil {
+		return nil, err
+	}
+	return value, nil
+}
+
+// valueAfter returns a copy of head with the key's value behind it, in one allocation.
+func (c *Cursor) valueAfter(head []byte) ([]byte, error) {
 	tx := c.tx
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
@@ -94,13 +104,18 @@ func (c *Cursor) Value() ([]byte, error) {
 		return nil, ErrNotFound
 	}
 	_, own := tx.written[string(c.key)]
-	if c.paged && !own && !tx.done && c.page.places[c.next-1].item.Kind == keyspace.String {
-		value, err := c.page.value(&tx.store.visible, c.next-1)
+	if c.paged && !own && !tx.done && c.stored.Kind == keyspace.String {
+		buf := append(make([]byte, 0, len(head)+c.stored.ValueLen), head...)
+		buf, err := c.page.appendValue(&tx.store.visible, c.next-1, buf)
 		if !errors.Is(err, errMoved) {
-			return value, err
+			return buf, err
 		}
 	}
-	return readFunc(tx.readLocked).string(c.key, tx.now)
+	value, err := readFunc(tx.readLocked).string(c.key, tx.now)
+	if err != nil || len(head) == 0 {
+		return value, err
+	}
+	return slices.Concat(head, value), nil
 }
 
 func (c *Cursor) jump(bound []byte, back bool) bool {
@@ -109,7 +124,7 @@ func (c *Cursor) jump(bound []byte, back bool) bool {
 }
 
 func (c *Cursor) dropPage(back bool) {
-	c.page.keys, c.page.more, c.back, c.next, c.step = c.page.keys[:0], true, back, 0, 0
+	c.page.keys, c.page.more, c.back, c.next, c.passed = c.page.keys[:0], true, back, 0, 0
 }
 
 // move goes to the first key from bound on, or back to the first one below it. It takes over the
@@ -168,7 +183,7 @@ func (c *Cursor) passCandidateLocked() (stored, more bool) {
 		key := c.page.keys[c.next]
 		if changed == "" || changed == string(key) || (changed < string(key)) == c.back {
 			it, exists := c.page.Item(c.next)
-			c.key, c.paged = append(c.key[:0], key...), changed != string(key)
+			c.key, c.paged, c.stored = append(c.key[:0], key...), changed != string(key), it
 			c.next++
 			return exists && it.liveString(c.tx.now) == nil, true
 		}
@@ -206,12 +221,11 @@ func (c *Cursor) hasKeyLocked(stored bool) (bool, error) {
 	return err == nil, err
 }
 
-// refillLocked gets the page that begins at the bound in c.key. Pages begin small and grow, so that
-// a cursor looks up at most twice the keys that its caller wants.
+// refillLocked gets the page that begins at the bound in c.key.
 func (c *Cursor) refillLocked() error {
 	tx, v := c.tx, &c.tx.store.visible
 	tx.makeOverlayLocked() // first, because a pending key may become visible after the page is filled
-	c.next, c.step = 0, min(max(2*c.step, keydir.PrefetchKeys), pageKeys)
+	c.next, c.passed = 0, c.passed+c.next
 	for {
 		v.RLock()
 		closed, set := v.segments == nil, tx.ownOrder
@@ -220,7 +234,7 @@ func (c *Cursor) refillLocked() error {
 			set = &v.orders.keys
 		}
 		if set != nil && !closed {
-			c.page.fillLocked(v, set, tx.pin, c.key, c.back, c.step)
+			c.page.fillLocked(v, set, tx.pin, c.key, c.back, nextPageKeys(c.passed))
 		}
 		v.RUnlock()
 		switch {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"iter"
+	"sync"
 )
 
 // Ascend yields the keys from from up to, but not including, to, with their values. An empty bound
@@ -17,14 +18,23 @@ func (tx *Tx) Descend(from, to []byte) iter.Seq2[[]byte, []byte] {
 	return tx.loop(from, to, (*Cursor).Prev)
 }
 
+// loopCursors keeps the memory of pages, which is half of what a short loop would allocate.
+var loopCursors = sync.Pool{New: func() any { return new(Cursor) }}
+
 func (tx *Tx) loop(from, to []byte, move func(*Cursor) bool) iter.Seq2[[]byte, []byte] {
 	from, to = bytes.Clone(from), bytes.Clone(to)
 	return func(yield func(key, value []byte) bool) {
+		c, _ := loopCursors.Get().(*Cursor)
+		defer func() {
+			c.tx = nil
+			loopCursors.Put(c)
+		}()
 		tx.mu.Lock()
-		c := &Cursor{tx: tx, low: from, high: to, records: tx.batch.Len()}
+		c.tx, c.low, c.high, c.records, c.at = tx, from, to, tx.batch.Len(), nowhere
 		tx.mu.Unlock()
 		for move(c) {
-			value, err := c.Value()
+			n := len(c.key)
+			pair, err := c.valueAfter(c.key)
 			switch {
 			case errors.Is(err, ErrNotFound): // another goroutine has just deleted the key
 			case err != nil:
@@ -32,7 +42,7 @@ func (tx *Tx) loop(from, to []byte, move func(*Cursor) bool) iter.Seq2[[]byte, [
 				_ = tx.failLocked(err)
 				tx.mu.Unlock()
 				return
-			case !yield(c.Key(), value):
+			case !yield(pair[:n:n], pair[n:]):
 				return
 			}
 		}
