@@ -39,9 +39,7 @@ type options struct {
 	out    string // result file
 	keys   int    // in each store, when stores are compared
 	rounds int
-	// release is the earlier one that the engine is compared with, if any.
-	release string
-	length  time.Duration // of a phase that the README quotes; see briefly
+	length time.Duration // of a phase that the README quotes; see briefly
 }
 
 func main() {
@@ -63,7 +61,6 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	fs.StringVar(&o.out, "out", "results/embedded.md", "result file")
 	fs.IntVar(&o.keys, "keys", 1_000_000, "keys in each store")
 	fs.IntVar(&o.rounds, "rounds", rounds.Headline.Rounds, "rounds; the median counts, or the higher figure of two rounds")
-	fs.StringVar(&o.release, "release", "", "an earlier release whose puts and gets are compared, such as 0.11")
 	seconds := fs.Float64("seconds", rounds.Headline.Length.Seconds(), "length of a timed phase; those that the README does not quote take a fifth of it")
 	if err := fs.Parse(args); err != nil {
 		return o, err
@@ -96,15 +93,9 @@ func measure(ctx context.Context, o options, stdout io.Writer) (err error) {
 				n+1, e.name, f.PutPerSecond, f.GetPerSecond, f.Get2PerSecond, f.SyncedPerSecond, f.RawPerSecond, f.Synced64PerSecond, f.MemoryPerKey, f.OpenSeconds)
 		}
 	}
-	updates, err := compareUpdates(work, o)
-	if err != nil {
+	if r.more, err = compareUpdates(work, o); err != nil {
 		return err
 	}
-	release, err := compareRelease(ctx, work, o)
-	if err != nil {
-		return err
-	}
-	r.more = updates + release
 	fmt.Fprint(stdout, "\n", r.markdown())
 	return machine.Save(o.out, r.markdown())
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -12,7 +11,6 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/raftcask/raftcask/bench/internal/earlier"
 	"github.com/raftcask/raftcask/bench/internal/program"
 	"github.com/raftcask/raftcask/bench/internal/rounds"
 	"github.com/raftcask/raftcask/bitcask"
@@ -61,7 +59,7 @@ func compareUpdates(work string, o options) (text string, err error) {
 	}
 
 	var b strings.Builder
-	fmt.Fprintf(&b, "\nSynced transactions that read and write one of %d keys, beside bbolt v1.4.3 with its defaults. Its `Batch` waits 10 ms for others to share a sync.\n\n", updatedKeys)
+	fmt.Fprintf(&b, "\nSynced transactions that read and write one of %d keys, beside bbolt v1.5.1 with its defaults. Its `Batch` waits 10 ms for others to share a sync.\n\n", updatedKeys)
 	b.WriteString("| goroutines | raftcask's `Update`/s | bbolt's `Update`/s | bbolt's `Batch`/s | raftcask, × bbolt's `Update` |\n|---|---:|---:|---:|---:|\n")
 	plan := rounds.Plan{Rounds: o.rounds, Length: o.length, WarmUp: briefly(o.length)}
 	for _, goroutines := range []int{1, syncWriters} {
@@ -90,26 +88,4 @@ func (update updater) rate(goroutines int, length time.Duration) (float64, error
 		n := int(calls.Add(1))
 		return update(keyOf(nil, n%updatedKeys), valueOf(n))
 	})
-}
-
-// compareRelease returns the section of the report on an earlier release.
-func compareRelease(ctx context.Context, work string, o options) (string, error) {
-	if o.release == "" {
-		return "", nil
-	}
-	const turns = 9
-	now, before, err := earlier.Compare(ctx, o.release, work, turns)
-	if err != nil {
-		return "", err
-	}
-	var b strings.Builder
-	fmt.Fprintf(&b, "\nBeside release %s: calls of one goroutine in a second of processor time, without syncs, as the median of %d rounds in turns.\n\n", o.release, turns)
-	b.WriteString("| | now | before | ratio (target 0.97) |\n|---|---:|---:|---:|\n")
-	row := func(what string, now, before float64) {
-		fmt.Fprintf(&b, "| %s | %.0f | %.0f | **%.2f**: %s |\n", what, now, before, now/before, program.Verdict(now/before >= 0.97))
-	}
-	row("puts", now.Puts, before.Puts)
-	row("puts, `MapWrites`", now.MappedPuts, before.MappedPuts)
-	row("gets", now.Gets, before.Gets)
-	return b.String(), nil
 }

@@ -9,18 +9,20 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
+
+	"github.com/raftcask/raftcask/bench/internal/rounds"
 )
 
 //go:embed testdata/rates.go
 var source []byte
 
 // Rates are calls in a second of processor time, by one goroutine and without syncs.
-type Rates struct{ Puts, MappedPuts, Gets float64 }
+// MemoryKiB is the anonymous memory of the process afterwards.
+type Rates struct{ Puts, MappedPuts, Gets, MemoryKiB float64 }
 
 // Compare returns the median rates of this checkout and of a release, which may be a commit. It
 // works in dir.
-func Compare(ctx context.Context, release, dir string, rounds int) (now, before Rates, err error) {
+func Compare(ctx context.Context, release, dir string, turns int) (now, before Rates, err error) {
 	if dir, err = filepath.Abs(dir); err != nil {
 		return now, before, err
 	}
@@ -39,11 +41,11 @@ func Compare(ctx context.Context, release, dir string, rounds int) (now, before 
 		}
 	}
 	var all [2][]Rates
-	for i := range 2 * rounds {
+	for i := range 2 * turns {
 		var r Rates
 		out, err := exec.CommandContext(ctx, programs[i%2], programs[i%2]+".store").CombinedOutput()
 		if err == nil {
-			_, err = fmt.Sscan(string(out), &r.Puts, &r.MappedPuts, &r.Gets)
+			_, err = fmt.Sscan(string(out), &r.Puts, &r.MappedPuts, &r.Gets, &r.MemoryKiB)
 		}
 		if err != nil {
 			return now, before, fmt.Errorf("%s: %w: %s", programs[i%2], err, out)
@@ -53,14 +55,10 @@ func Compare(ctx context.Context, release, dir string, rounds int) (now, before 
 	return median(all[0]), median(all[1]), nil
 }
 
-func median(rounds []Rates) Rates {
-	var puts, mapped, gets []float64
-	for _, r := range rounds {
-		puts, mapped, gets = append(puts, r.Puts), append(mapped, r.MappedPuts), append(gets, r.Gets)
+func median(all []Rates) Rates {
+	middle := func(figure func(Rates) float64) float64 { return rounds.Of(all, figure).Median() }
+	return Rates{
+		middle(func(r Rates) float64 { return r.Puts }), middle(func(r Rates) float64 { return r.MappedPuts }),
+		middle(func(r Rates) float64 { return r.Gets }), middle(func(r Rates) float64 { return r.MemoryKiB }),
 	}
-	middle := func(all []float64) float64 {
-		slices.Sort(all)
-		return all[len(all)/2]
-	}
-	return Rates{middle(puts), middle(mapped), middle(gets)}
 }

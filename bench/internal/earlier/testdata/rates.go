@@ -1,5 +1,5 @@
 // Command rates prints how many puts, puts with MapWrites, and warm gets the engine does in a second
-// of processor time.
+// of processor time, and the KiB of anonymous memory that it then has.
 package main
 
 import (
@@ -9,6 +9,8 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"os"
+	"runtime/debug"
+	"strings"
 	"syscall"
 
 	"github.com/raftcask/raftcask/bitcask"
@@ -28,8 +30,16 @@ func main() {
 		value, err = store.GetInto(key, value[:0])
 		check(err)
 	}
-	fmt.Println(puts, mappedPuts, gets/(processorSeconds()-before))
+	fmt.Println(puts, mappedPuts, gets/(processorSeconds()-before), memoryKiB())
 	check(store.Close())
+}
+
+func memoryKiB() string {
+	debug.FreeOSMemory()
+	status, err := os.ReadFile("/proc/self/status")
+	check(err)
+	_, rest, _ := strings.Cut(string(status), "RssAnon:")
+	return strings.Fields(rest)[0]
 }
 
 // fill returns a new store with all keys, and the rate of the puts.
