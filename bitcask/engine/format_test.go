@@ -13,8 +13,15 @@ import (
 // TestFormatIsAsDocumented reads the golden files without the engine's code. It uses the offsets in
 // the package comment of internal/disk.
 func TestFormatIsAsDocumented(t *testing.T) {
-	for _, store := range []string{"embedded", "replicated"} {
-		dir := filepath.Join(goldenDir, store)
+	marked := goldenCopy(t, "replicated") // Open adds the marks to its hints
+	s, err := Open(marked, replicatedOptions(nil))
+	must(t, err)
+	must(t, s.Close())
+	if hint, err := os.ReadFile(filepath.Join(marked, "00000001.hint")); err != nil || zeros(hint[104:116]) {
+		t.Errorf("a hint has no mark: %v", err)
+	}
+	for _, dir := range []string{filepath.Join(goldenDir, "embedded"), filepath.Join(goldenDir, "replicated"), marked} {
+		store := filepath.Base(dir)
 		names := documentedManifest(t, filepath.Join(dir, "MANIFEST"))
 		if len(names) < 2 {
 			t.Fatalf("%s: the manifest names %d segments, too few for a test", store, len(names))
@@ -163,6 +170,12 @@ func documentedHint(t *testing.T, name string, b []byte, segment documentedFile)
 	t.Helper()
 	if string(b[:8]) != "RCASKHNT" || u16(b, 8) != 1 || string(b[16:32]) != string(segment.bytes[16:32]) || u64(b, 96) != uint64(len(b)) || crcOf(0, b[:124]...) != u32(b, 124) {
 		t.Fatalf("hint %s: header % x", name, b[:128])
+	}
+	if last := u64(b, 104); last != 0 {
+		end := (last + 56 + uint64(u32(segment.bytes, int(last))) + 7) / 8 * 8
+		if segment.merged || end != u64(b, 32) || u32(segment.bytes, int(last)+52) != u32(b, 112) {
+			t.Errorf("hint %s: the mark % x is not that of the last frame", name, b[104:116])
+		}
 	}
 	keys, places := uint64(0), uint64(0)
 	for at := 128; at < len(b); {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"slices"
 	"sync"
@@ -15,13 +16,14 @@ import (
 )
 
 // loader fills a keydir from segments, for Open, OpenReadOnly and Adopt. If a segment has a hint,
-// the loader reads only the hint, otherwise the whole segment. It changes no file.
+// the loader reads only the hint, otherwise the whole segment. Only renewHints changes files.
 type loader struct {
 	store    *Store
 	keys     *keydir.Keydir
 	segments map[uint32]*segment
 	hints    map[uint32]*disk.HintReader // by segment id
 	bare     []*segment                  // segments without a hint; the active one is last
+	foreign  []string                    // hints that were made from other files
 	active   uint32                      // id of the active segment; 0 for Adopt
 
 	last, lastTerm uint64   // index and term of the last entry in the log
@@ -50,7 +52,9 @@ func (s *Store) loadStore(ctx context.Context) error {
 		l.places = map[uint32][]disk.Place{}
 	}
 	defer l.close()
-	l.openHints()
+	if err := l.openHints(ctx); err != nil {
+		return err
+	}
 	for _, seg := range l.bare {
 		if err := errors.Join(l.survey(seg), context.Cause(ctx)); err != nil {
 			return err
@@ -67,7 +71,11 @@ func (s *Store) loadStore(ctx context.Context) error {
 	slices.SortFunc(l.pending, func(a, b *pendingEntry) int { return cmp.Compare(a.Index, b.Index) })
 	s.committer.pending = l.pending
 	s.committer.point.Store(l.point)
-	return l.fillLog()
+	if err := l.fillLog(); err != nil {
+		return err
+	}
+	l.renewHints()
+	return nil
 }
 
 func (l *loader) close() {
@@ -78,13 +86,21 @@ func (l *loader) close() {
 
 // openHints opens the hint of each sealed segment. A hint proves that all entries of its log
 // segment are committed.
-func (l *loader) openHints() {
+func (l *loader) openHints(ctx context.Context) error {
 	for _, seg := range disk.ByID(l.segments) {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
 		if seg.ID == l.active {
 			continue
 		}
 		h, err := disk.OpenHint(l.store.fs, l.store.path, seg.Segment)
 		if err != nil {
+			if errors.Is(err, disk.ErrForeignHint) {
+				l.foreign = append(l.foreign, disk.HintName(l.store.path, seg.ID))
+			} else if !errors.Is(err, fs.ErrNotExist) {
+				l.warnOfDamagedHint(err)
+			}
 			l.bare = append(l.bare, seg)
 			continue
 		}
@@ -99,6 +115,29 @@ func (l *loader) openHints() {
 		}
 	}
 	l.bare = append(l.bare, l.segments[l.active])
+	if len(l.foreign) > 0 {
+		l.store.logger.Warn("hints belong to other files, perhaps of a copy of this store: reading their segments instead; a hint is only a list of the segment's keys", "files", l.foreign)
+	}
+	return nil
+}
+
+func (l *loader) warnOfDamagedHint(err error) {
+	l.store.logger.Warn("a hint is damaged: reading its segment instead; a hint is only a list of the segment's keys", "error", err)
+}
+
+// renewHints removes the foreign hints, which are made again like missing ones, and adds the mark
+// to those of older releases. If that fails, the next start checks them again.
+func (l *loader) renewHints() {
+	s := l.store
+	if s.readOnly {
+		return
+	}
+	for _, name := range l.foreign {
+		_ = s.fs.Remove(name)
+	}
+	for _, h := range l.hints {
+		_ = h.SaveMark(s.fs)
+	}
 }
 
 func (l *loader) found(index, term uint64) {
@@ -228,7 +267,7 @@ func (l *loader) readHint(b *keyBatch, seg *segment, h *disk.HintReader) error {
 		}
 	})
 	if err != nil {
-		l.store.logger.Warn("a hint is damaged: reading its segment instead; a hint is only a list of the segment's keys", "error", err)
+		l.warnOfDamagedHint(err)
 		seg.hinted.Store(false) // so the hint is made again in the background
 		return l.readSegment(b, seg)
 	}

@@ -6,9 +6,11 @@ import (
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 )
 
-// Open trusts a hint whose checksums are right. If it is wrong nevertheless, so is the keydir: it
-// lacks a key, or has an outdated one. The segments still have the truth. But a merge and a merged
-// transfer copy only what the keydir points to, so they first prove the hints that Open has loaded.
+// Open loads a hint only if it was made from its segment (disk.OpenHint), and its checksums are
+// right. It can still be wrong, for example if a bit flipped in memory while it was made. Then the
+// keydir lacks a key, or has an outdated one. The segments still have the truth. But a merge and a
+// merged transfer copy only what the keydir points to, so they first compare the hints that Open
+// has loaded with all records of the segments that they replace.
 
 // scanAndProve is seg.Scan. If the keydir has the segment's keys from a wrong hint, it ends with an
 // ErrCorrupt, and the segment counts as damaged until the store is opened again.

@@ -61,9 +61,13 @@
 //	10 zero (6)                80 highest leader time u64
 //	16 uid of the segment      88 zero u64
 //	32 segment size u64        96 hint size u64
-//	40 number of keys u64      104 zero (20)
-//	48 number of places u64    124 CRC of bytes 0 to 123
-//	56 index of the first entry u64
+//	40 number of keys u64      104 offset of the last frame u64
+//	48 number of places u64    112 CRC of the last frame u32 (its bytes 52 to 55)
+//	56 index of the first      116 zero (8)
+//	   entry u64               124 CRC of bytes 0 to 123
+//
+// Bytes 104 to 115 are the mark, which ties the hint to the contents of a log segment. They are
+// zero for a merged segment. Releases up to 0.12 write zeros there, and ignore a mark.
 //
 // A block is: payload length u32, kind u32, CRC u32 of these two and the payload, payload.
 //

@@ -2,7 +2,9 @@ package disk
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
+	"hash/crc32"
 	"io"
 	"math"
 	"slices"
@@ -89,16 +91,22 @@ func FuzzManifest(f *testing.F) {
 // FuzzHint: any bytes are read as a hint file or refused.
 func FuzzHint(f *testing.F) {
 	fs := simdisk.NewMem()
-	seg := &Segment{ID: 1, UID: NewUID(), Kind: LogSegment}
-	seg.Size.Store(4096)
-	w, err := NewHintWriter(fs, ".", seg)
+	seg, err := CreateSegment(fs, ".", 1, LogSegment, NewUID())
 	must(f, err)
-	must(f, errors.Join(w.AddKey(&Change{Offset: 64, Size: 40, Version: 1, Key: []byte("key")}), w.addPlace(1, Place{8, 9}), w.Finish(4096)))
+	h := FrameHeader{Index: 1, Term: 1, Kind: KindData, Count: 1}
+	frame := AppendFrame(nil, &h, seg.Seed, SegmentHeaderBytes, seg.Seed, encodeBatch(1, &Record{Key: []byte("key")}), nil)
+	_, err = seg.File.WriteAt(frame, SegmentHeaderBytes)
+	seg.Size.Add(int64(len(frame)))
+	must(f, errors.Join(err, WriteHint(fs, ".", seg, nil)))
 	data, err := vfs.ReadFile(fs, HintName(".", 1))
 	must(f, err)
 	f.Add(data)
+	f.Add(slices.Concat(data[:104], make([]byte, 12), data[116:])) // without a mark
 	f.Fuzz(func(t *testing.T, data []byte) {
 		fs := simdisk.NewMem()
+		if data = slices.Clone(data); len(data) >= hintHeaderBytes { // let any header pass its CRC
+			binary.LittleEndian.PutUint32(data[124:], crc32.Checksum(data[:124], Castagnoli))
+		}
 		must(t, vfs.WriteFileSync(fs, HintName(".", 1), data))
 		h, err := OpenHint(fs, ".", seg)
 		if err != nil {

@@ -37,6 +37,7 @@ type hintHeader struct {
 	LastTerm     uint64
 	Time         int64 // highest leader time
 	fileSize     int64
+	last         frameMark
 }
 
 // Place says where the frame of an entry is.
@@ -53,6 +54,8 @@ func (h *hintHeader) encode() []byte {
 	for i, v := range []uint64{uint64(h.segmentSize), h.Keys, h.Places, h.FirstPlace, h.Cleared, h.LastTerm, uint64(h.Time), 0, uint64(h.fileSize)} {
 		binary.LittleEndian.PutUint64(b[32+8*i:], v)
 	}
+	binary.LittleEndian.PutUint64(b[104:], uint64(h.last.offset))
+	binary.LittleEndian.PutUint32(b[112:], h.last.crc)
 	binary.LittleEndian.PutUint32(b[124:], crc32.Checksum(b[:124], Castagnoli))
 	return b
 }
@@ -72,6 +75,7 @@ func decodeHintHeader(b []byte) (hintHeader, error) {
 	word := func(i int) uint64 { return binary.LittleEndian.Uint64(b[32+8*i:]) }
 	h.segmentSize, h.Keys, h.Places, h.FirstPlace = int64(word(0)), word(1), word(2), word(3)
 	h.Cleared, h.LastTerm, h.Time, h.fileSize = word(4), word(5), int64(word(6)), int64(word(8))
+	h.last = frameMark{int64(word(9)), binary.LittleEndian.Uint32(b[112:])}
 	return h, nil
 }
 
@@ -195,20 +199,35 @@ func (w *HintWriter) Abort() {
 	_ = w.fs.Remove(w.tmpName())
 }
 
-// HintReader reads a hint file whose header matches its segment.
+// HintReader reads a hint file that was made from its segment.
 type HintReader struct {
 	hintHeader
 	// Sum is that of the keys, once Each has read them all.
 	Sum HintSum
 
-	file vfs.File
-	name string
+	file  vfs.File
+	name  string
+	found frameMark // the last frame, if checkOrigin had to compare it with the hint
 }
 
 // OpenHint opens the hint of a segment. If it returns an error, the caller must scan the segment
-// instead.
+// instead. The error is ErrForeignHint if the hint was made from another file (hint_origin.go).
 func OpenHint(fs vfs.FS, dir string, seg *Segment) (*HintReader, error) {
-	return openHintThat(fs, dir, seg.ID, func(h *hintHeader) bool { return h.uid == seg.UID && h.segmentSize == seg.Size.Load() })
+	return OpenHintOfRemains(fs, dir, seg, seg)
+}
+
+// OpenHintOfRemains is OpenHint for a segment whose file may be cut short or lost. seg describes
+// the segment as it should be. remains is what can be read of it, or nil.
+func OpenHintOfRemains(fs vfs.FS, dir string, seg, remains *Segment) (*HintReader, error) {
+	r, err := openHintThat(fs, dir, seg.ID, func(h *hintHeader) bool { return h.uid == seg.UID && h.segmentSize == seg.Size.Load() })
+	if err != nil || remains == nil {
+		return r, err
+	}
+	if err := r.checkOrigin(remains); err != nil {
+		r.Close()
+		return nil, fmt.Errorf("hint %s: %w", r.name, err)
+	}
+	return r, nil
 }
 
 // openHintThat opens a hint. It fails if fits(header) is false.
@@ -224,7 +243,7 @@ func openHintThat(fs vfs.FS, dir string, id uint32, fits func(*hintHeader) bool)
 		r.hintHeader, err = decodeHintHeader(b)
 	}
 	if err == nil && !fits(&r.hintHeader) {
-		err = fmt.Errorf("it belongs to segment %s of %d bytes", r.uid, r.segmentSize)
+		err = fmt.Errorf("%w: segment %s of %d bytes", ErrForeignHint, r.uid, r.segmentSize)
 	}
 	var size int64
 	if err == nil {
@@ -363,6 +382,7 @@ func (w *HintWriter) addEntry(kind SegmentKind, f *Frame, p *Entry) error {
 	w.header.Time = max(w.header.Time, p.Time)
 	w.header.LastTerm = f.Term
 	if kind == LogSegment {
+		w.header.last = frameMark{f.Offset, f.CRC}
 		if err := w.addPlace(f.Index, Place{Offset: uint32(f.Offset / FrameAlign), Prev: p.Prev}); err != nil {
 			return err
 		}

@@ -60,6 +60,8 @@ func CheckHint(fs vfs.FS, dir string, seg *Segment, want *HintSum, part bool) er
 		err = fmt.Errorf("its %d keys differ from the %d keys of its segment", r.Sum.keys, want.keys)
 	case seg.Kind == MergedSegment && (r.Places != 0 || r.Time != 0):
 		err = fmt.Errorf("it describes a log, and its segment is a merged one")
+	case r.segmentSize == seg.Size.Load():
+		err = r.checkOrigin(seg)
 	}
 	if err != nil {
 		return &CorruptError{File: r.name, Offset: at, Reason: err.Error() + "; a hint is made again from its segment"}

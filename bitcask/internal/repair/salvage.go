@@ -341,7 +341,7 @@ func (sv *Salvager) eachEntry(seg *disk.Segment, fn func(*disk.Entry) error) err
 
 // surveyHint learns from a hint how far the log is committed, and what was cleared.
 func (sv *Salvager) surveyHint(seg *disk.Segment) {
-	h, err := disk.OpenHint(sv.fs, sv.dir, seg)
+	h, err := disk.OpenHintOfRemains(sv.fs, sv.dir, seg, sv.segments[seg.ID])
 	if err != nil {
 		return
 	}
@@ -432,9 +432,9 @@ func (sv *Salvager) enter(key []byte, it keydir.Item) {
 // enterHint finds in the hint of a damaged segment the records that cannot be read any more. It
 // adds the deletes among them to the keydir, and notes the others as lost.
 func (sv *Salvager) enterHint(seg *disk.Segment) {
-	h, err := disk.OpenHint(sv.fs, sv.dir, seg)
+	h, err := disk.OpenHintOfRemains(sv.fs, sv.dir, seg, sv.segments[seg.ID])
 	if err != nil {
-		sv.Report.Warnings = append(sv.Report.Warnings, fmt.Sprintf("%s has no readable hint, so nobody can tell which keys were set or deleted in its damaged places", seg.Name))
+		sv.Report.Warnings = append(sv.Report.Warnings, fmt.Sprintf("%s has no usable hint, so nobody can tell which keys were set or deleted in its damaged places", seg.Name))
 		return
 	}
 	defer h.Close()

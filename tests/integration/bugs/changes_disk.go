@@ -18,6 +18,14 @@ var diskChanges = []change{
 	{"manifest-without-inodes", "bitcask/engine TestWriteOnADiskWithoutInodesSurvivesAPowerLoss", `should be "the restart"`, edits{
 		{"bitcask/internal/disk/manifest.go", `err := changeName(fs, dir, spares); err != nil`, `err := changeName(fs, dir, nil); err != nil && false`},
 	}},
+	// Open takes the hint of a copy of the store, whose segment has the same uid and size.
+	{"hint-of-a-copy", "bitcask/engine TestHintOfACopyNeitherHidesNorDestroysValues", `the store holds|record of another key`, edits{
+		{"bitcask/internal/disk/hint_origin.go", `h.CRC == r.last.crc && `, ``},
+	}},
+	// Open believes a hint of release 0.12 without comparing it with the last frame.
+	{"old-hint-of-a-copy", "bitcask/engine TestHintOfACopyNeitherHidesNorDestroysValues", `the store holds|record of another key`, edits{
+		{"bitcask/internal/disk/hint_origin.go", ` && r.describes(listed[0], &f, &p)`, ``},
+	}},
 	// The snapshot of a quiet node keeps the segments of deleted keys.
 	{"snapshot-pins-for-ever", "cluster TestQuietNodeGivesBackTheDiskOfDeletedKeys", `not given back`, edits{
 		{"cluster/group_snapshots.go", `stats.LogBytes < due && !pinning`, `stats.LogBytes < due`},
