@@ -6,6 +6,7 @@ import "slices"
 // comment of each entry says what happens without the safeguard. Issue numbers belong to systems
 // that had the bug.
 var changes = slices.Concat(
+	engineChanges,
 	raftChanges,
 	sizeChanges,
 	leaderChanges,
