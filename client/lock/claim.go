@@ -23,7 +23,7 @@ type claim struct {
 	Options
 	client *client.Client
 	name   string
-	id     string // a random text that nobody else has
+	id     string // nobody else has it; see newID
 	ttl    time.Duration
 
 	// attempts numbers the attempts. A handed lock counts only if it names the latest one, because

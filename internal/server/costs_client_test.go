@@ -140,7 +140,8 @@ func (c *costClient) pipeline(text string, mayGetNil bool) error {
 }
 
 func (c *costClient) lockAndRelease(name string) error {
-	held, err := lock.Acquire(c.ctx, c.programs[c.id], name, time.Minute)
+	options := lock.Options{Value: "process 4711 on web-1"} // the length of the default depends on the machine
+	held, err := options.Acquire(c.ctx, c.programs[c.id], name, time.Minute)
 	if err != nil {
 		return err
 	}

@@ -72,6 +72,9 @@ function holder(owner, description) {
 
 // A lock is known by a second key with this ending, which counts its holders (package client/lock).
 const tokenSuffix = ':token';
+// The lock's key has a random text, a space, and up to 256 bytes that describe the holder.
+const randomPart = /^[A-Z2-7]{26} (?=[^])/;
+const maxIdBytes = 26 + 1 + 256;
 // No order leads to such keys. One search looks at searchSteps times stepKeys keys at most.
 const stepKeys = 10000;
 const searchSteps = 10;
@@ -108,7 +111,7 @@ async function findLocks(read, db, prefix, cursor) {
 async function readLocks(read, db, names) {
   const ttls = await read(db, names.map((key) => ['PTTL', key]));
   const held = names.map((key, i) => ({ key, ttlMS: must(ttls[i]) })).filter((l) => l.ttlMS >= 0).slice(0, 10 * maxLocks);
-  const replies = await read(db, held.flatMap(({ key }) => [['GETRANGE', key, 0, 63], ['GETRANGE', key + tokenSuffix, 0, 63]]));
+  const replies = await read(db, held.flatMap(({ key }) => [['GETRANGE', key, 0, maxIdBytes - 1], ['GETRANGE', key + tokenSuffix, 0, 63]]));
   return held.map((l, i) => ({ ...l, holder: replies[2 * i], token: replies[2 * i + 1] }))
     .filter((l) => !(l.holder instanceof Failure) && l.holder !== '' && /^\d{1,19}$/.test(l.token));
 }
@@ -136,7 +139,7 @@ function newLocks(signal) {
       if (found.names.length > maxLocks) found.names = locks.map((l) => l.key); // the free ones wait for the next search
       const partial = found.next !== undefined || cursor !== undefined;
       patch(body, locks.length === 0 ? h('p', 'empty', `Nobody holds a lock ${partial ? 'among the keys that were searched' : `in database ${db}`}${prefix && ' with this prefix'}.`)
-        : table(['*Lock', 'Holder', '#Fencing token', '#Ends in'], locks.map((l) => [keyLink(db, l.key), h('span', 'data clip', show(l.holder)), l.token, duration(l.ttlMS)])),
+        : table(['*Lock', 'Holder', '#Fencing token', '#Ends in'], locks.map((l) => [keyLink(db, l.key), h('span', 'data clip', show(l.holder.replace(randomPart, ''))), l.token, duration(l.ttlMS)])),
       partial && h('div', 'foot', h('span', {}, 'Only a part of the keys was searched. A prefix with up to 1,000 keys is searched at once.'), pages.links(cursor, found.next)));
     }, ({ notice }) => {
       patch(problem, notice);
