@@ -54,12 +54,13 @@ func (g *Guest) Wait(ctx context.Context) error { return g.first.Wait(ctx) }
 // Stop is Server.Stop.
 func (g *Guest) Stop(ctx context.Context) error { return g.first.Stop(ctx) }
 
-// CutOff closes all sockets of a node whose Stop takes too long.
+// CutOff closes all sockets of the node for good, as a crash would.
 func (g *Guest) CutOff() { g.first.supervisor.cutOff() }
 
-// Abort ends a node after an error of Wait. Its sockets are closed already, so the node neither
-// votes, acknowledges nor confirms anything more, and the others see it as crashed. The rest takes
-// as long as a disk hangs. A store whose write has failed is closed without another write.
+// Abort ends a node after CutOff, or after an error of Wait. Its sockets are closed already, so the
+// node neither votes, acknowledges nor confirms anything more, and the others see it as crashed.
+// The rest takes as long as a disk hangs. A store whose write has failed is closed without another
+// write.
 func (g *Guest) Abort() error {
 	stopped := g.first.supervisor.halt()
 	if stopped {
