@@ -24,9 +24,11 @@ func ExampleHolder() {
 		fmt.Println(err)
 		return
 	}
-	defer l.Release()
 	fmt.Println(lock.Holder(ctx, c, "scheduler"))
-	// Output: 10.0.0.1:8080 <nil>
+	fmt.Println(l.Release())
+	// Output:
+	// 10.0.0.1:8080 <nil>
+	// <nil>
 }
 
 func ExampleObserve() {
