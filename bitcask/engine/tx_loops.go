@@ -5,6 +5,8 @@ import (
 	"errors"
 	"iter"
 	"sync"
+
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // Ascend yields the keys from from up to, but not including, to, with their values. An empty bound
@@ -55,7 +57,7 @@ func (tx *Tx) Scan(prefix []byte, fn func(key, value []byte) error) error {
 	if err := tx.err(); errors.Is(err, ErrTxDone) {
 		return err
 	}
-	for key, value := range tx.Ascend(prefix, prefixEnd(prefix)) {
+	for key, value := range tx.Ascend(prefix, keyspace.PrefixEnd(prefix)) {
 		if err := fn(key, value); err != nil {
 			return err
 		}
@@ -76,14 +78,4 @@ func (tx *Tx) err() error {
 		return ErrTxDone
 	}
 	return tx.failed
-}
-
-// prefixEnd returns the lowest key that is above all keys with a prefix, or nil if there is none.
-func prefixEnd(prefix []byte) []byte {
-	for i := len(prefix) - 1; i >= 0; i-- {
-		if prefix[i] < 0xff {
-			return append(bytes.Clone(prefix[:i]), prefix[i]+1)
-		}
-	}
-	return nil
 }

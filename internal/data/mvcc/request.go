@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"slices"
 	"sort"
+
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // Request is a request of etcd's API, or an operation in a transaction.
@@ -73,10 +75,8 @@ func WithPrefix(prefix []byte) Span {
 	if len(prefix) == 0 {
 		return All()
 	}
-	for i, b := range slices.Backward(prefix) {
-		if b != 0xff {
-			return Span{prefix, append(prefix[:i:i], b+1)}
-		}
+	if end := keyspace.PrefixEnd(prefix); end != nil {
+		return Span{prefix, end}
 	}
 	return Span{prefix, []byte{0}}
 }
