@@ -5,65 +5,84 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 )
 
 // maxBatch bounds the commands of a Batch: all of them are in memory here and on the node.
 const maxBatch = 10_000
 
 // Batch collects commands that are sent together and executed in their order, but not as one
-// operation: commands of other clients may come in between. The zero value is an empty Batch. A
-// Batch is not safe for concurrent use.
+// operation: commands of other clients may come in between. Only [Client.Transact] applies its
+// Batch as one. The zero value is an empty Batch. A Batch is not safe for concurrent use.
 type Batch struct {
 	requests []request
+	unsent   []unsent
 	err      error // the error of the first invalid command
 }
 
+// unsent is a command whose result needs no node, such as an SAdd without members.
+type unsent struct {
+	place  int // among all commands of the Batch
+	result int64
+}
+
 // Len returns how many commands the Batch holds.
-func (b *Batch) Len() int { return len(b.requests) }
+func (b *Batch) Len() int { return len(b.requests) + len(b.unsent) }
 
-// Get adds a Get; its result is read with Bytes.
+// Get adds [Client.Get]; its result is read with Bytes.
 func (b *Batch) Get(key string) { b.add(newRequest("GET", key), nil) }
-
-// Set adds a Set; its result is read with OK.
-func (b *Batch) Set(key string, value []byte, opts ...SetOption) {
-	b.add(newSet(key, value, opts))
-}
-
-// Delete adds a Delete; its result is read with Int.
-func (b *Batch) Delete(keys ...string) {
-	b.add(newRequest("DEL", slices.Clone(keys)...), nil) // the caller may use the slice again before Run
-}
-
-// IncrBy adds an IncrBy; its result is read with Int.
-func (b *Batch) IncrBy(key string, delta int64) {
-	b.add(newRequest("INCRBY", key, number(delta)), nil)
-}
-
-// Append adds an Append; its result is read with Int.
-func (b *Batch) Append(key string, value []byte) {
-	b.add(newRequest("APPEND", key, string(value)), nil)
-}
-
-// Expire adds an Expire; its result is read with Int: 0 when there is no such key.
-func (b *Batch) Expire(key string, ttl time.Duration) {
-	ms, err := milliseconds(ttl)
-	b.add(newRequest("PEXPIRE", key, ms), err)
-}
 
 // Do adds any command; see Client.Do.
 func (b *Batch) Do(args ...any) { b.add(parse(args)) }
 
 func (b *Batch) add(r request, err error) {
+	b.check(err)
+	if b.err == nil {
+		b.requests = append(b.requests, r)
+	}
+}
+
+// addResult adds a command that would change nothing, and is not sent.
+func (b *Batch) addResult(result int64) {
+	b.check(nil)
+	if b.err == nil {
+		b.unsent = append(b.unsent, unsent{b.Len(), result})
+	}
+}
+
+// check sets b.err if the next command, whose error is err, cannot be added.
+func (b *Batch) check(err error) {
 	switch {
 	case b.err != nil:
 	case err != nil:
 		b.err = err
-	case len(b.requests) == maxBatch:
+	case b.Len() == maxBatch:
 		b.err = fmt.Errorf("client: a batch has at most %d commands", maxBatch)
-	default:
-		b.requests = append(b.requests, r)
 	}
+}
+
+// complete returns the results for the caller, given those of the requests.
+func (b *Batch) complete(results []Result) []Result {
+	for i := range results {
+		results[i].Value = export(results[i].Value)
+	}
+	for _, u := range b.unsent {
+		results = slices.Insert(results, u.place, Result{Value: u.result})
+	}
+	return results
+}
+
+// write runs the one command that add adds to a Batch.
+func (c *Client) write(ctx context.Context, add func(*Batch)) Result {
+	var b Batch
+	add(&b)
+	switch {
+	case b.err != nil:
+		return Result{Err: b.err}
+	case len(b.unsent) > 0:
+		return Result{Value: b.unsent[0].result}
+	}
+	results, _ := c.all(ctx, b.requests) // the result has the error
+	return results[0]
 }
 
 // Run sends a Batch. It returns one result for each command, in order, and the first error among
@@ -74,14 +93,14 @@ func (b *Batch) add(r request, err error) {
 // the commands again that follow the last answered one. If the outcome of a write stays
 // unknown, no command is tried again, unless RetryUnknown allows that write to be repeated.
 func (c *Client) Run(ctx context.Context, b *Batch) ([]Result, error) {
-	if b.err != nil || len(b.requests) == 0 {
+	if b.err != nil {
 		return nil, b.err
 	}
-	results, first := c.all(ctx, slices.Clone(b.requests))
-	for i := range results {
-		results[i].Value = export(results[i].Value)
+	if len(b.requests) == 0 {
+		return b.complete(nil), nil
 	}
-	return results, first
+	results, first := c.all(ctx, slices.Clone(b.requests))
+	return b.complete(results), first
 }
 
 // Result is the outcome of one command.
@@ -138,6 +157,15 @@ func (r Result) Int() (int64, error) {
 		return 0, fmt.Errorf("client: the answer is a %T, not a number", r.Value)
 	}
 	return n, nil
+}
+
+// effect returns none if the answer is 0, which says that the command has changed nothing.
+func (r Result) effect(none error) error {
+	n, err := r.Int()
+	if err == nil && n == 0 {
+		return none
+	}
+	return err
 }
 
 // OK returns nil if the command was carried out, and ErrConditionFailed for a Set whose condition

@@ -19,50 +19,32 @@ const scanCount = 500
 
 // Get returns the value of a key. ErrNotFound means that the key does not exist.
 func (c *Client) Get(ctx context.Context, key string) ([]byte, error) {
-	return c.one(ctx, newRequest("GET", key)).Bytes()
+	return c.latest(ctx).Get(key)
 }
 
 // GetRevision is Get, and also returns a revision. Given the revision, IfRevision and
 // DeleteIfRevision notice any later write to the key, even one that did not change the value. A key
 // that does not exist has the revision 0.
 func (c *Client) GetRevision(ctx context.Context, key string) (value []byte, revision int64, err error) {
-	result := c.one(ctx, newRequest("GETREV", key))
-	if result.Err != nil {
-		return nil, 0, result.Err
-	}
-	if pair, ok := result.Value.([]any); ok && len(pair) == 2 {
-		revision, ok = pair[1].(int64)
-		if ok {
-			value, err = Result{Value: pair[0]}.Bytes()
-			return value, revision, err
-		}
-	}
-	return nil, 0, fmt.Errorf("client: unexpected answer to GETREV: %.100v", result.Value)
+	return c.latest(ctx).GetRevision(key)
 }
 
 // GetRange returns a part of a value: the bytes start to end, both included. Negative positions
 // count from the end: -1 is the last byte. A key that does not exist counts as an empty value.
 func (c *Client) GetRange(ctx context.Context, key string, start, end int64) ([]byte, error) {
-	return c.one(ctx, newRequest("GETRANGE", key, number(start), number(end))).Bytes()
+	return c.latest(ctx).GetRange(key, start, end)
 }
 
 // GetDelete deletes a key and returns the value that it had. ErrNotFound means that the key did not
 // exist.
 func (c *Client) GetDelete(ctx context.Context, key string) ([]byte, error) {
-	return c.one(ctx, newRequest("GETDEL", key)).Bytes()
+	return c.write(ctx, func(b *Batch) { b.GetDelete(key) }).Bytes()
 }
 
 // GetExpire returns the value of a key and makes the key expire after ttl; NoTTL removes the
 // expiry.
 func (c *Client) GetExpire(ctx context.Context, key string, ttl time.Duration) ([]byte, error) {
-	if ttl == NoTTL {
-		return c.one(ctx, newRequest("GETEX", key, "PERSIST")).Bytes()
-	}
-	ms, err := milliseconds(ttl)
-	if err != nil {
-		return nil, err
-	}
-	return c.one(ctx, newRequest("GETEX", key, "PX", ms)).Bytes()
+	return c.write(ctx, func(b *Batch) { b.GetExpire(key, ttl) }).Bytes()
 }
 
 // Set sets the value of a key. By default the key does not expire. If a condition does not hold,
@@ -81,88 +63,69 @@ func (c *Client) Set(ctx context.Context, key string, value []byte, opts ...SetO
 // Swap sets the value of a key and returns the previous value. If the key did not exist, Swap sets
 // the value and returns ErrNotFound.
 func (c *Client) Swap(ctx context.Context, key string, value []byte, opts ...SetOption) ([]byte, error) {
-	r, err := newSet(key, value, opts)
-	if err == nil && r.conditional() {
-		err = errors.New("client: Swap cannot take a condition, because its answer could not say whether the condition held: use Set or Transact")
-	}
-	if err != nil {
-		return nil, err
-	}
-	r.args, r.repeatable = append(r.args, "GET"), false
-	return c.one(ctx, r).Bytes()
+	return c.write(ctx, func(b *Batch) { b.Swap(key, value, opts...) }).Bytes()
 }
 
 // SetRange overwrites the bytes of a value from an offset on, and returns the new length of the
 // value. If the offset is beyond the end, zeros fill the gap.
 func (c *Client) SetRange(ctx context.Context, key string, offset int64, part []byte) (int64, error) {
-	return c.integer(ctx, newRequest("SETRANGE", key, number(offset), string(part)))
+	return c.write(ctx, func(b *Batch) { b.SetRange(key, offset, part) }).Int()
 }
 
 // StrLen returns the length of a value in bytes, 0 when there is no such key.
 func (c *Client) StrLen(ctx context.Context, key string) (int64, error) {
-	return c.integer(ctx, newRequest("STRLEN", key))
+	return c.latest(ctx).StrLen(key)
 }
 
 // GetBit returns a bit of a value. Bit 0 is the highest bit of the first byte. Bits after the end
 // are 0.
 func (c *Client) GetBit(ctx context.Context, key string, offset int64) (bool, error) {
-	bit, err := c.integer(ctx, newRequest("GETBIT", key, number(offset)))
-	return bit == 1, err
+	return c.latest(ctx).GetBit(key, offset)
 }
 
 // SetBit sets a bit of a value and returns the old bit. Each call stores the whole value again.
 func (c *Client) SetBit(ctx context.Context, key string, offset int64, on bool) (bool, error) {
-	value := "0"
-	if on {
-		value = "1"
-	}
-	before, err := c.integer(ctx, newRequest("SETBIT", key, number(offset), value))
+	before, err := c.write(ctx, func(b *Batch) { b.SetBit(key, offset, on) }).Int()
 	return before == 1, err
 }
 
 // BitCount returns how many bits of a value are 1.
 func (c *Client) BitCount(ctx context.Context, key string) (int64, error) {
-	return c.integer(ctx, newRequest("BITCOUNT", key))
+	return c.latest(ctx).BitCount(key)
 }
 
 // Delete deletes keys and returns how many of them existed.
 func (c *Client) Delete(ctx context.Context, keys ...string) (int64, error) {
-	if len(keys) == 0 {
-		return 0, nil
-	}
-	return c.integer(ctx, newRequest("DEL", keys...))
+	return c.write(ctx, func(b *Batch) { b.Delete(keys...) }).Int()
 }
 
 // DeleteIfEquals deletes a key if its value is the expected one; otherwise it returns
 // ErrConditionFailed.
 func (c *Client) DeleteIfEquals(ctx context.Context, key string, expected []byte) error {
-	return c.effect(ctx, newRequest("DELEX", key, "IFEQ", string(expected)), ErrConditionFailed)
+	return c.write(ctx, func(b *Batch) { b.DeleteIfEquals(key, expected) }).effect(ErrConditionFailed)
 }
 
 // DeleteIfRevision deletes a key if nobody has written it since GetRevision returned this revision;
 // otherwise it returns ErrConditionFailed.
 func (c *Client) DeleteIfRevision(ctx context.Context, key string, revision int64) error {
-	return c.effect(ctx, newRequest("DELEX", key, "IFREV", number(revision)), ErrConditionFailed)
+	return c.write(ctx, func(b *Batch) { b.DeleteIfRevision(key, revision) }).effect(ErrConditionFailed)
 }
 
 // Exists returns how many of the keys exist; a key that is named twice counts twice.
 func (c *Client) Exists(ctx context.Context, keys ...string) (int64, error) {
-	if len(keys) == 0 {
-		return 0, nil
-	}
-	return c.integer(ctx, newRequest("EXISTS", keys...))
+	return c.latest(ctx).Exists(keys...)
 }
 
 // Rename gives a key a new name. It replaces any other key of that name. ErrNotFound means that no
 // key has the old name.
 func (c *Client) Rename(ctx context.Context, key, to string) error {
-	return missing(c.one(ctx, newRequest("RENAME", key, to)).Err)
+	return missing(c.write(ctx, func(b *Batch) { b.Rename(key, to) }).Err)
 }
 
 // RenameIfAbsent gives a key a new name. If another key has the new name already, RenameIfAbsent
 // returns ErrConditionFailed.
 func (c *Client) RenameIfAbsent(ctx context.Context, key, to string) error {
-	return missing(c.effect(ctx, newRequest("RENAMENX", key, to), ErrConditionFailed))
+	return missing(c.write(ctx, func(b *Batch) { b.RenameIfAbsent(key, to) }).effect(ErrConditionFailed))
 }
 
 // missing turns the answer "no such key" into ErrNotFound.
@@ -176,22 +139,22 @@ func missing(err error) error {
 // Copy copies the value and the expiry of a key to another key, and replaces any value there.
 // ErrNotFound means that the first key does not exist.
 func (c *Client) Copy(ctx context.Context, key, to string) error {
-	return c.effect(ctx, newRequest("COPY", key, to, "REPLACE"), ErrNotFound)
+	return c.write(ctx, func(b *Batch) { b.Copy(key, to) }).effect(ErrNotFound)
 }
 
 // Incr adds 1 to the number under a key and returns the sum. A missing key counts as 0.
 func (c *Client) Incr(ctx context.Context, key string) (int64, error) {
-	return c.integer(ctx, newRequest("INCR", key))
+	return c.write(ctx, func(b *Batch) { b.Incr(key) }).Int()
 }
 
 // IncrBy adds delta, which may be negative, to the number under a key and returns the sum.
 func (c *Client) IncrBy(ctx context.Context, key string, delta int64) (int64, error) {
-	return c.integer(ctx, newRequest("INCRBY", key, number(delta)))
+	return c.write(ctx, func(b *Batch) { b.IncrBy(key, delta) }).Int()
 }
 
 // IncrByFloat adds delta to the decimal number under a key and returns the sum.
 func (c *Client) IncrByFloat(ctx context.Context, key string, delta float64) (float64, error) {
-	sum, err := c.one(ctx, newRequest("INCRBYFLOAT", key, strconv.FormatFloat(delta, 'f', -1, 64))).Bytes()
+	sum, err := c.write(ctx, func(b *Batch) { b.IncrByFloat(key, delta) }).Bytes()
 	if err != nil {
 		return 0, err
 	}
@@ -200,72 +163,49 @@ func (c *Client) IncrByFloat(ctx context.Context, key string, delta float64) (fl
 
 // Append appends to the value of a key and returns the new length in bytes.
 func (c *Client) Append(ctx context.Context, key string, value []byte) (int64, error) {
-	return c.integer(ctx, newRequest("APPEND", key, string(value)))
+	return c.write(ctx, func(b *Batch) { b.Append(key, value) }).Int()
 }
 
 // Expire makes a key expire after ttl, which must be at least 1 ms. ErrNotFound means that there is
 // no such key.
 func (c *Client) Expire(ctx context.Context, key string, ttl time.Duration) error {
-	ms, err := milliseconds(ttl)
-	if err != nil {
-		return err
-	}
-	return c.effect(ctx, newRequest("PEXPIRE", key, ms), ErrNotFound)
+	return c.write(ctx, func(b *Batch) { b.Expire(key, ttl) }).effect(ErrNotFound)
 }
 
 // ExpireAt makes a key expire at a time by the cluster's clock; see Time. ErrNotFound means that
 // there is no such key.
 func (c *Client) ExpireAt(ctx context.Context, key string, when time.Time) error {
-	return c.effect(ctx, newRequest("PEXPIREAT", key, number(when.UnixMilli())), ErrNotFound)
+	return c.write(ctx, func(b *Batch) { b.ExpireAt(key, when) }).effect(ErrNotFound)
 }
 
 // TTL returns how long a key has to live: NoTTL when it does not expire, ErrNotFound when there is
 // no such key.
 func (c *Client) TTL(ctx context.Context, key string) (time.Duration, error) {
-	ms, err := c.integer(ctx, newRequest("PTTL", key))
-	switch {
-	case err != nil:
-		return 0, err
-	case ms == -2:
-		return 0, ErrNotFound
-	case ms < 0:
-		return NoTTL, nil
-	default:
-		return time.Duration(min(ms, int64(maxTTL/time.Millisecond))) * time.Millisecond, nil
-	}
+	return c.latest(ctx).TTL(key)
 }
 
 // Persist removes the expiry of a key. It reports false when the key does not exist or has no
 // expiry.
 func (c *Client) Persist(ctx context.Context, key string) (bool, error) {
-	done, err := c.integer(ctx, newRequest("PERSIST", key))
+	done, err := c.write(ctx, func(b *Batch) { b.Persist(key) }).Int()
 	return done == 1, err
 }
 
 // MGet returns the values that the keys had at one moment, in the order of the keys. The value of a
 // key that does not exist is nil.
 func (c *Client) MGet(ctx context.Context, keys ...string) ([][]byte, error) {
-	if len(keys) == 0 {
-		return nil, nil
-	}
-	return c.one(ctx, newRequest("MGET", keys...)).values(len(keys))
+	return c.latest(ctx).MGet(keys...)
 }
 
 // MSet sets several keys together: all of them or none.
 func (c *Client) MSet(ctx context.Context, values map[string][]byte) error {
-	if len(values) == 0 {
-		return nil
-	}
-	return c.one(ctx, newRequest("MSET", pairs(values)...)).OK()
+	return c.write(ctx, func(b *Batch) { b.MSet(values) }).OK()
 }
 
 // MSetIfAbsent sets several keys together if none of them exists; otherwise it returns
 // ErrConditionFailed and sets none.
 func (c *Client) MSetIfAbsent(ctx context.Context, values map[string][]byte) error {
-	if len(values) == 0 {
-		return nil
-	}
-	return c.effect(ctx, newRequest("MSETNX", pairs(values)...), ErrConditionFailed)
+	return c.write(ctx, func(b *Batch) { b.MSetIfAbsent(values) }).effect(ErrConditionFailed)
 }
 
 func pairs(values map[string][]byte) []string {
@@ -337,7 +277,7 @@ func (c *Client) Time(ctx context.Context) (time.Time, error) {
 
 // Len returns how many keys there are.
 func (c *Client) Len(ctx context.Context) (int64, error) {
-	return c.integer(ctx, newRequest("DBSIZE"))
+	return c.one(ctx, newRequest("DBSIZE")).Int()
 }
 
 // Flush deletes all keys of all databases; or, if Options.Database is not 0, only of that one.
@@ -394,20 +334,6 @@ func (c *Client) all(ctx context.Context, requests []request) (results []Result,
 	}
 	c.core.end(end, &e, first)
 	return results, first
-}
-
-// effect sends a request. If the answer is 0, the request has changed nothing, and effect returns
-// its last parameter.
-func (c *Client) effect(ctx context.Context, r request, none error) error {
-	n, err := c.integer(ctx, r)
-	if err == nil && n == 0 {
-		return none
-	}
-	return err
-}
-
-func (c *Client) integer(ctx context.Context, r request) (int64, error) {
-	return c.one(ctx, r).Int()
 }
 
 func number(n int64) string { return strconv.FormatInt(n, 10) }

@@ -68,6 +68,7 @@ type conn struct {
 	active atomic.Int64
 
 	redelivers bool     // The node has accepted redeliverCapability.
+	knowsModes bool     // The node has accepted a mode of MULTI. Whoever has borrowed c owns this.
 	onWritten  []func() // The writer owns these; see call.written.
 
 	mu        sync.Mutex

@@ -14,14 +14,14 @@ import (
 
 // XAdd appends an entry to a stream, and returns its id. The entry must have a field.
 func (c *Client) XAdd(ctx context.Context, key string, fields map[string][]byte) (id string, err error) {
-	answer, err := c.one(ctx, newRequest("XADD", append([]string{key, "*"}, pairs(fields)...)...)).Bytes()
+	answer, err := c.write(ctx, func(b *Batch) { b.XAdd(key, fields) }).Bytes()
 	return string(answer), err
 }
 
 // XTrim removes all but the newest entries of a stream, and returns how many it has removed. It
 // does not spare entries that a group has yet to consume.
 func (c *Client) XTrim(ctx context.Context, key string, keep int64) (int64, error) {
-	return c.integer(ctx, newRequest("XTRIM", key, "MAXLEN", number(keep)))
+	return c.write(ctx, func(b *Batch) { b.XTrim(key, keep) }).Int()
 }
 
 // StreamEntry is an entry of a stream, as a consumer gets it.

@@ -57,6 +57,9 @@ const (
 	// takenWhenFull means that Redis runs the command at its limit on memory: it writes, runs no
 	// code of a client, and lacks the flag denyoom.
 	takenWhenFull
+	// changesLeader means that a command on data also acts on the leader's memory, where nothing
+	// can be taken back.
+	changesLeader
 )
 
 func (t Trait) apply(s *Spec) { s.traits |= t }

@@ -10,6 +10,6 @@ var scriptingRows = []*Spec{
 	explained(container(row("script", -2, Connection, "", noKeys, "scripting", "2.6.0", "subcommand [argument ...]", "Load scripts, and forget them.", nil),
 		script(row("script|load", 3, Write, "noscript stale", noKeys, "scripting", "2.6.0", "script", "Load a script on all nodes, for EVALSHA.", nil, differs("Loaded scripts are replicated, and survive a restart. Beyond 100,000 scripts or 256 MiB, the oldest are forgotten."))),
 		script(row("script|exists", -3, ReadAll, "noscript", noKeys, "scripting", "2.6.0", "sha1 [sha1 ...]", "Tell which scripts are loaded.", nil)),
-		script(row("script|flush", -2, Write, "noscript", noKeys, "scripting", "2.6.0", "[ASYNC|SYNC]", "Forget all loaded scripts.", nil)),
-		script(row("script|kill", 2, ReadAll, "noscript allow_busy", noKeys, "scripting", "2.6.0", "", "Stop the script that is running. Nothing of it is applied.", nil, differs("It also stops a script that has written."))))),
+		script(row("script|flush", -2, Write, "noscript", noKeys, "scripting", "2.6.0", "[ASYNC|SYNC]", "Forget all loaded scripts.", nil, changesLeader)),
+		script(row("script|kill", 2, ReadAll, "noscript allow_busy", noKeys, "scripting", "2.6.0", "", "Stop the script that is running. Nothing of it is applied.", nil, changesLeader, differs("It also stops a script that has written."))))),
 }

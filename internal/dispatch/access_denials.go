@@ -144,8 +144,8 @@ func (c *Client) noteScripts(calls []command.Call, replies []command.Reply) {
 	}
 	for i := range replies {
 		results := replies[i : i+1]
-		if calls[i].Spec == transaction && replies[i].Kind() == command.KindArray {
-			results = replies[i].Elems()
+		if calls[i].Spec == transaction {
+			results = resultsOf(&calls[i], replies[i])
 		}
 		for j := range results {
 			if results[j].Outcome() != command.OutcomeDenied {
@@ -156,4 +156,16 @@ func (c *Client) noteScripts(calls []command.Call, replies []command.Reply) {
 			}
 		}
 	}
+}
+
+// resultsOf returns the replies of single commands that the reply to a transaction contains.
+func resultsOf(call *command.Call, reply command.Reply) []command.Reply {
+	if call.IsPreview() {
+		p, _ := command.ParsePreview(&reply)
+		reply = p.Reply
+	}
+	if _, failure, ok := command.ParseRollback(&reply); ok {
+		return []command.Reply{failure}
+	}
+	return reply.Elems()
 }

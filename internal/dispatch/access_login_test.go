@@ -66,7 +66,7 @@ func TestNoWayLeadsToAReservedKey(t *testing.T) {
 	for way, refused := range map[string]*command.Reply{
 		"alone":       c.Add(&b, c.admit("SET "+key+" v")),
 		"watched":     c.AddWatch(&b, c.admit("WATCH "+key)),
-		"transaction": c.AddTransaction(&b, nil, []Request{c.admit("SET k v"), c.admit("GET " + key)}),
+		"transaction": c.AddTransaction(&b, command.TxPlain, nil, []Request{c.admit("SET k v"), c.admit("GET " + key)}),
 	} {
 		if refused == nil || !strings.Contains(refused.Text(), "reserved") || b.Len() > 0 {
 			t.Errorf("%s: %v, and %d commands would run", way, refused, b.Len())

@@ -84,7 +84,7 @@ func (c *Client) recheckCall(call *command.Call, final bool) *command.Reply {
 	if call.Spec.Is(command.NeedsCaller) {
 		*call = c.withCaller(*call)
 	}
-	if call.Spec != transaction {
+	if !call.IsTransaction() {
 		return nil
 	}
 	queued := call.Queued()

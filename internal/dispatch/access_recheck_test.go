@@ -69,7 +69,7 @@ func TestTransactionsAndScriptsThatWaitedRunWithThePresentRights(t *testing.T) {
 			c.ask("AUTH u pw", "OK")
 			var batch Batch
 			if queued, ok := strings.CutPrefix(line, "MULTI "); ok {
-				c.AddTransaction(&batch, nil, []Request{c.admit(queued)})
+				c.AddTransaction(&batch, command.TxPlain, nil, []Request{c.admit(queued)})
 			} else {
 				c.Add(&batch, c.admit(line))
 			}

@@ -89,11 +89,11 @@ func (c *Client) waitWhilePaused(calls []command.Call) bool {
 	return true
 }
 
-// mayWrite is false for scripts and transactions that only read, although the leader runs them among
-// the writes.
+// mayWrite is false for previews, and for scripts and transactions that only read, although the
+// leader runs them among the writes.
 func mayWrite(call command.Call) bool {
 	if call.Spec == transaction {
-		return slices.ContainsFunc(call.Queued(), mayWrite)
+		return !call.IsPreview() && slices.ContainsFunc(call.Queued(), mayWrite)
 	}
 	return call.Spec.Class == command.Write && (!call.Spec.Script || !slices.Contains(call.Spec.Flags, "readonly"))
 }

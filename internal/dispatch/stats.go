@@ -144,6 +144,9 @@ func (s *statistics) ran(calls []command.Call, replies []command.Reply, took tim
 			}
 		}
 		c := s.bySpec[spec]
+		if calls[from].IsTransaction() { // a preview may have another row
+			c = s.bySpec[transaction]
+		}
 		for outcome, n := range ended {
 			if n > 0 {
 				c.ended[outcome].Add(n)

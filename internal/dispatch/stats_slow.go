@@ -86,7 +86,7 @@ func (l *slowLog) trim() {
 // shownArgs copies the first arguments of the first call, without passwords.
 func shownArgs(calls []command.Call) []command.Reply {
 	spec, args := calls[0].Spec, calls[0].Args
-	if spec == transaction {
+	if calls[0].IsTransaction() {
 		args = slices.Delete(slices.Clone(args), 1, 2) // without the binary header before the keys and commands
 	}
 	var shown []command.Reply

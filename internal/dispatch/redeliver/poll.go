@@ -138,7 +138,7 @@ func pushes(calls []command.Call, replies []command.Reply, id []byte) bool {
 				return true
 			}
 		case "exec":
-			if pushes(call.Queued(), replies[i].Elems(), id) {
+			if !call.IsPreview() && pushes(call.Queued(), replies[i].Elems(), id) {
 				return true
 			}
 		}

@@ -1,0 +1,138 @@
+package command
+
+// A preview answers commands as a transaction would, and takes them back. It also does the work of
+// WATCH for every key that they have read, at the same moment. So a client reads with one request,
+// sees its own writes, and need not know which keys a command or a script uses.
+//
+// A preview first checks the keys that are watched already. So all previews of a transaction show
+// one state. For that, it is enough that a missing key is missing again; EXEC asks for more.
+
+import (
+	"math"
+
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/txenv"
+)
+
+// readPreview carries a preview that only reads, so it need not wait for the writes of others.
+var readPreview = &Spec{Name: transaction.Name, Arity: transaction.Arity, Class: Read}
+
+// IsPreview reports whether the call is a transaction that is always taken back.
+func (c *Call) IsPreview() bool {
+	return c.Spec == readPreview || c.Spec == transaction && modeOf(c.Args[1]) == TxPreview
+}
+
+// Preview is the result of a preview whose watched keys were unchanged.
+type Preview struct {
+	// Reply is an array with the reply to each command, or a Rollback.
+	Reply Reply
+	// Read has the keys that the commands have read, as they are stored.
+	Read []Watched
+	// Index is that of each key in Read.
+	Index uint64
+	// Since is a log index from which on none of these keys has changed. It is higher than any
+	// index if that is not known, as for a missing key.
+	Since uint64
+}
+
+// ParsePreview reads the reply to a preview: Reply, Index and Since, and then each key with 1 if it
+// exists. It returns false if a watched key has changed, or if the preview has not run.
+func ParsePreview(r *Reply) (p Preview, ok bool) {
+	if r.kind != KindArray || len(r.elems) < 3 {
+		return p, false
+	}
+	p = Preview{Reply: r.elems[0], Index: uint64(r.elems[1].num), Since: uint64(r.elems[2].num)}
+	for keys := r.elems[3:]; len(keys) >= 2; keys = keys[2:] {
+		p.Read = append(p.Read, Watched{Key: keys[0].data, Index: p.Index, Existed: keys[1].num != 0})
+	}
+	return p, true
+}
+
+func runPreview(tx WholeTx, scripts Interpreter, t *parsedTransaction) Reply {
+	noteRead(tx)
+	if env := txenv.Find[Tx](tx); env != nil { // nothing takes back a change to this index
+		tokens := env.Tokens
+		env.Tokens = nil
+		defer func() { env.Tokens = tokens }()
+	}
+	index := tx.Index() // before the keys are read
+	tx.HoldMoment()
+	for i := range t.watched {
+		if t.watched[i].differs(tx.Lookup(t.watched[i].Key)) {
+			return NilArray()
+		}
+	}
+	reads := &recorder{WholeTx: tx, seen: map[string]bool{}}
+	b := boundTransaction(reads)
+	if t.mode == txReadPreview { // it holds up no write
+		b.limit = endless
+	}
+	result := t.runCalls(b, scripts)
+	keys, since := reads.states()
+	b.addReply(new(Array(keys...)))
+	if b.refusal != nil {
+		return *b.refusal
+	}
+	return Array(append([]Reply{result, Int(int64(index)), Int(int64(since))}, keys...)...)
+}
+
+// recorder is the Tx of a preview. It notes which keys are read.
+type recorder struct {
+	WholeTx
+	seen map[string]bool
+	keys []string // in the order of their first reads
+}
+
+func (r *recorder) Unwrap() Tx { return r.WholeTx }
+
+// ReleaseMoment does nothing, because all commands of the preview share one read snapshot.
+func (r *recorder) ReleaseMoment() {}
+
+func (r *recorder) Lookup(key []byte) (Meta, bool) {
+	r.record(key)
+	return r.WholeTx.Lookup(key)
+}
+
+func (r *recorder) Get(key []byte) ([]byte, Meta, bool, error) {
+	r.record(key)
+	return r.WholeTx.Get(key)
+}
+
+func (r *recorder) GetAll(keys [][]byte, maxBytes int) ([][]byte, error) {
+	r.record(keys...)
+	return r.WholeTx.GetAll(keys, maxBytes)
+}
+
+func (r *recorder) Count(keys [][]byte) (int, error) {
+	r.record(keys...)
+	return r.WholeTx.Count(keys)
+}
+
+func (r *recorder) record(keys ...[]byte) {
+	for _, key := range keys {
+		_, _, ofClient := keyspace.SplitDatabase(key)
+		if (ofClient || keyspace.IsFieldTimer(key)) && !r.seen[string(key)] {
+			name := string(key)
+			r.seen[name] = true
+			r.keys = append(r.keys, name)
+		}
+	}
+}
+
+// states returns the keys for ParsePreview, and Preview.Since. The commands must have been taken
+// back. That has also brought back what they found expired, and these lookups remove it for good.
+func (r *recorder) states() (keys []Reply, since uint64) {
+	const unknown = math.MaxInt64
+	for _, name := range r.keys {
+		key := []byte(name)
+		meta, found := r.WholeTx.Lookup(key)
+		switch {
+		case keyspace.IsFieldTimer(key): // the hash itself is watched
+		case found:
+			keys, since = append(keys, Bulk(key), Int(1)), max(since, min(meta.Version, unknown))
+		default:
+			keys, since = append(keys, Bulk(key), Int(0)), unknown
+		}
+	}
+	return keys, since
+}
