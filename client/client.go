@@ -73,8 +73,8 @@
 //
 // Others may write a key between your Get and your Set. With IfRevision, Set changes a key only if
 // nobody has written it since GetRevision read it. Transact reads and writes several keys as if
-// nobody else used the cluster meanwhile. Eval runs a script on the leader. A Batch only saves
-// round trips. The package lock has locks and leader election.
+// nobody else used the cluster meanwhile, and applies all of its writes or none. Eval runs a script
+// on the leader. Run only saves round trips. The package lock has locks and leader election.
 //
 // # Overload
 //

@@ -14,11 +14,7 @@ import (
 // connection. Then the outcome of the script was unknown, and so were the outcomes of other
 // callers' writes.
 func TestDeepAnswerOfAScriptArrives(t *testing.T) {
-	c, err := New(Options{Addrs: []string{demo.Start()}, Timeout: time.Minute, AttemptTimeout: time.Minute})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
+	c := demoClient(t)
 	const levels = 100 // the most that a script may return
 	results, err := c.Transact(t.Context(), func(_ *Snapshot, b *Batch) error {
 		b.Do("EVAL", "local t = 'x' for _ = 1, tonumber(ARGV[1]) do t = {t} end return t", 0, levels)

@@ -2,7 +2,9 @@ package client
 
 import (
 	"errors"
+	"fmt"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -22,13 +24,18 @@ func add(s *Snapshot, b *Batch) error {
 	return nil
 }
 
-func TestTransactionsLoseNoUpdate(t *testing.T) {
-	checkLeaks(t)
+func demoClient(t *testing.T) *Client {
 	c, err := New(Options{Addrs: []string{demo.Start()}, Timeout: time.Minute, AttemptTimeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer c.Close()
+	t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+func TestTransactionsLoseNoUpdate(t *testing.T) {
+	checkLeaks(t)
+	c := demoClient(t)
 	var callers sync.WaitGroup
 	for range 8 {
 		callers.Go(func() {
@@ -45,16 +52,23 @@ func TestTransactionsLoseNoUpdate(t *testing.T) {
 	}
 }
 
-// exec makes a node accept transactions of one SET, and answer EXEC with these replies, one after
-// another.
+// exec makes a node accept transactions of one SET, and answer their commits with these replies,
+// one after another. Previews find no key.
 func (f *fakeNode) exec(replies ...string) {
+	previews := false
 	f.answer(func(args []string) string {
 		switch args[0] {
-		case "WATCH", "UNWATCH", "MULTI":
+		case "MULTI":
+			previews = args[1] == "PREVIEW"
 			return "+OK\r\n"
-		case "SET":
+		case "UNWATCH":
+			return "+OK\r\n"
+		case "GET", "SET":
 			return "+QUEUED\r\n"
 		case "EXEC":
+			if previews {
+				return "*1\r\n_\r\n"
+			}
 			reply := replies[0]
 			replies = replies[1:]
 			return reply
@@ -81,9 +95,9 @@ func TestTransactionIsAppliedByASlowNode(t *testing.T) {
 		f := newBubble(t, 1)[0]
 		f.answer(func(args []string) string {
 			switch args[0] {
-			case "WATCH", "MULTI":
+			case "MULTI":
 				return late(2*suspicion, "+OK\r\n")
-			case "SET":
+			case "GET", "SET":
 				return "+QUEUED\r\n"
 			case "EXEC":
 				return "*1\r\n+OK\r\n"
@@ -102,8 +116,8 @@ func TestTransactionWithUnknownOutcomeIsSentOnce(t *testing.T) {
 			f := newFake(t)
 			f.exec(reply, "*1\r\n+OK\r\n")
 			_, err := newClient(t, []*fakeNode{f}).Transact(t.Context(), add)
-			if !errors.Is(err, ErrOutcomeUnknown) || f.count("EXEC") != 1 {
-				t.Errorf("sent %d times: %v", f.count("EXEC"), err)
+			if !errors.Is(err, ErrOutcomeUnknown) || f.count("SET") != 1 {
+				t.Errorf("sent %d times: %v", f.count("SET"), err)
 			}
 		})
 	}
@@ -111,15 +125,13 @@ func TestTransactionWithUnknownOutcomeIsSentOnce(t *testing.T) {
 
 func TestTransactionThatFailsAppliesNothing(t *testing.T) {
 	f := newFake(t)
-	// An error of fn counts only after an EXEC that succeeds: such an EXEC proves that fn has read
-	// values that existed together. Here the third EXEC succeeds.
-	f.exec("_\r\n", notKnown, "*0\r\n", "-EXECABORT Transaction discarded because of previous errors.\r\n")
+	f.exec("-EXECABORT Transaction discarded because of previous errors.\r\n")
 	c := newClient(t, []*fakeNode{f})
 	failure, runs := errors.New("no money"), 0
 	if _, err := c.Transact(t.Context(), func(s *Snapshot, b *Batch) error {
 		runs++
 		return errors.Join(add(s, b), failure)
-	}); !errors.Is(err, failure) || errors.Is(err, ErrNotApplied) || runs != 3 {
+	}); !errors.Is(err, failure) || errors.Is(err, ErrNotApplied) || runs != 1 {
 		t.Errorf("after %d runs the error of fn became %v", runs, err)
 	}
 	if n := f.count("SET"); n > 0 {
@@ -129,17 +141,33 @@ func TestTransactionThatFailsAppliesNothing(t *testing.T) {
 	if _, err := c.Transact(t.Context(), add); !errors.As(err, &refused) || refused.Code() != "EXECABORT" {
 		t.Errorf("a transaction that is refused: %v", err)
 	}
+}
 
-	// After a refused MULTI, the node would execute the commands that follow.
-	f.replies("MULTI", "-NOPERM User app has no permissions to run the 'multi' command\r\n")
-	if _, err := c.Transact(t.Context(), func(_ *Snapshot, b *Batch) error {
-		b.Do("INCR", "n")
-		return nil
-	}); !errors.As(err, &refused) || refused.Code() != "NOPERM" {
-		t.Errorf("without the right to use MULTI: %v", err)
-	}
-	if n := f.count("INCR"); n > 0 {
-		t.Errorf("%d commands were sent without MULTI", n)
+// After a refused MULTI, an old node would execute the commands that follow.
+func TestOldNodeGetsNoWriteOfATransaction(t *testing.T) {
+	for reply, want := range map[string]string{
+		"-NOPERM User app has no permissions to run the 'multi' command\r\n": "NOPERM",
+		"-ERR wrong number of arguments for 'multi' command\r\n":             "upgrade the cluster first",
+	} {
+		f, c := newPair(t)
+		f.answer(func(args []string) string {
+			if args[0] == "MULTI" {
+				return reply
+			}
+			return serve
+		})
+		_, err := c.Transact(t.Context(), func(s *Snapshot, b *Batch) error {
+			_, before := s.Get("n")
+			b.Incr("n")
+			_, after := s.Get("n")
+			if !strings.Contains(fmt.Sprint(before), want) || !strings.Contains(fmt.Sprint(after), want) {
+				t.Errorf("the reads got %v, and %v", before, after)
+			}
+			return nil
+		})
+		if n := f.count("INCR"); n > 0 || !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%d commands were sent without MULTI: %v", n, err)
+		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package command_test
 
 import (
+	"bytes"
 	"errors"
 	"slices"
 	"strings"
@@ -113,4 +114,32 @@ func (d damaged) Get(key []byte) ([]byte, command.Meta, bool, error) {
 
 func (d damaged) GetAll(keys [][]byte, maxBytes int) ([][]byte, error) {
 	return command.GetEach(d, keys, maxBytes)
+}
+
+// A leader of 0.12 takes the mode for a byte too many, as this one does with a mode that it lacks.
+func TestOldLeaderRefusesAModeAndTheClientLearnsWhy(t *testing.T) {
+	call := command.TxAtomic.Call(nil, []command.Call{parse(t, "SET a 1")})
+	call.Args[1][len(call.Args[1])-1] = 99
+	mem := commandtest.New()
+	replies := []command.Reply{evaluate(mem, call)}
+	command.ExplainOldLeader([]command.Call{call}, replies)
+	if !strings.HasSuffix(replies[0].Text(), "upgrade the cluster first") || mem.Len() != 0 {
+		t.Errorf("got %v, and there are %d keys", replies[0], mem.Len())
+	}
+}
+
+func TestModeSurvivesForwardingAndNewRights(t *testing.T) {
+	for _, mode := range []command.TxMode{command.TxAtomic, command.TxPreview} {
+		for _, line := range []string{"GET a", "INCR a"} {
+			sent := mode.Call([]command.Watched{{Key: []byte("w"), Index: 300}}, []command.Call{parse(t, line)})
+			got, err := command.ParseCalls(command.AppendCalls(nil, []command.Call{sent.WithQueued(sent.Queued())}), 1<<10)
+			if err != nil {
+				t.Fatal(err)
+			}
+			anyNodeAnswers := mode == command.TxPreview && line == "GET a"
+			if !bytes.Equal(got[0].Args[1], sent.Args[1]) || (got[0].Spec.Class == command.Read) != anyNodeAnswers {
+				t.Errorf("%s in mode %d has become %q of class %d", line, mode, got[0].Args, got[0].Spec.Class)
+			}
+		}
+	}
 }

@@ -94,6 +94,9 @@ func TestRowsAgreeWithRedis(t *testing.T) {
 			if s.Name == "zrank" || s.Name == "zrevrank" { // WITHSCORE is newer
 				got[1] = want[1]
 			}
+			if s.Name == "multi" { // Redis has no modes
+				got[1] = want[1]
+			}
 			if s.Name == "xclaim" || s.Name == "xautoclaim" { // Redis does not say that they reveal entries
 				want[5] = strings.Replace(want[5], "RW", "RW access", 1)
 			}

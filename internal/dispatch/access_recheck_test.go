@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/eval"
 )
 

@@ -169,13 +169,10 @@ func (p *pair) together(ctx context.Context, commands ...command) ([]client.Resu
 		}
 		return nil
 	})
-	if refusal, ok := errors.AsType[*client.ServerError](err); answers == nil && ok && refusal.Code() == "NOPERM" {
+	if refusal, ok := errors.AsType[*client.ServerError](err); ok && refusal.Code() == "NOPERM" {
 		return p.to(ctx, commands...) // the user may lack only MULTI
 	}
-	if answers == nil {
-		return nil, err
-	}
-	return answers, nil
+	return answers, err
 }
 
 // repeated runs a step again if one of its writes was not applied, or may not have been. Replacing

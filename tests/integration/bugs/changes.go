@@ -28,6 +28,7 @@ var changes = slices.Concat(
 	streamChanges,
 	followerChanges,
 	onceChanges,
+	transactionChanges,
 	feedChanges,
 	etcdChanges,
 	heldChanges,

@@ -1,0 +1,21 @@
+package main
+
+// MULTI ATOMIC, MULTI PREVIEW, and Transact of the SDK.
+var transactionChanges = []change{
+	// The commands before the one that fails are applied.
+	{"rollback-keeps-earlier-commands", "internal/server TestNobodySeesARollbackOrAPreview", `got \[7 new`, edits{
+		{"command/call_multi.go", `if failed || b.refusal != nil {`, `if failed { return t.mode == TxAtomic }; if b.refusal != nil {`},
+	}},
+	// A preview does not check the keys that were read before, so reads show different states.
+	{"preview-checks-no-key", "client TestTransactionNeverSeesHalfOfAnother", `has seen \["0 1"\]`, edits{
+		{"command/call_multi_preview.go", `t.watched[i].differs(tx.Lookup(t.watched[i].Key))`, `i < 0`},
+	}},
+	// The same, but only with many watched keys.
+	{"preview-trusts-a-newer-key", "internal/server TestManyPreviewsShowOneState", `got \[new\], want nil`, edits{
+		{"transport/resp/transaction_preview.go", `p.Since <= c.tx.checkedAt`, `true`},
+	}},
+	// A read misses the transaction's own RENAME or script, which names other keys.
+	{"read-misses-an-own-script", "client TestTransactionReadsItsOwnWrites", `, want `, edits{
+		{"client/transact_own.go", `all := commands[:w.barrier]`, `all := commands[:0]`},
+	}},
+}
