@@ -30,18 +30,32 @@ type Preview struct {
 	Read []Watched
 	// Index is that of each key in Read.
 	Index uint64
-	// Since is a log index from which on none of these keys has changed. It is higher than any
-	// index if that is not known, as for a missing key.
-	Since uint64
+	// Version is the highest one among those of the keys that exist.
+	Version uint64
 }
 
-// ParsePreview reads the reply to a preview: Reply, Index and Since, and then each key with 1 if it
-// exists. It returns false if a watched key has changed, or if the preview has not run.
+// MissingSince returns what a transaction must watch to prove that the missing keys in p.Read were
+// missing at an earlier index too. It returns nil if no key is missing. A flush is no write to the
+// keys that it deletes, but it writes a marker, or the feature level.
+func (p *Preview) MissingSince(index uint64) (watched []Watched) {
+	for _, w := range p.Read {
+		if scope, _ := keyspace.ScopeOf(w.Key); !w.Existed {
+			watched = append(watched, Watched{Key: w.Key, Index: index}, Watched{Key: scope.Marker(), Index: index})
+		}
+	}
+	if watched == nil {
+		return nil
+	}
+	return append(watched, Watched{Key: keyspace.Level, Index: index, Existed: true})
+}
+
+// ParsePreview reads the reply to a preview: Reply, Index and Version, and then each key with 1 if
+// it exists. It returns false if a watched key has changed, or if the preview has not run.
 func ParsePreview(r *Reply) (p Preview, ok bool) {
 	if r.kind != KindArray || len(r.elems) < 3 {
 		return p, false
 	}
-	p = Preview{Reply: r.elems[0], Index: uint64(r.elems[1].num), Since: uint64(r.elems[2].num)}
+	p = Preview{Reply: r.elems[0], Index: uint64(r.elems[1].num), Version: uint64(r.elems[2].num)}
 	for keys := r.elems[3:]; len(keys) >= 2; keys = keys[2:] {
 		p.Read = append(p.Read, Watched{Key: keys[0].data, Index: p.Index, Existed: keys[1].num != 0})
 	}
@@ -68,12 +82,12 @@ func runPreview(tx WholeTx, scripts Interpreter, t *parsedTransaction) Reply {
 		b.limit = endless
 	}
 	result := t.runCalls(b, scripts)
-	keys, since := reads.states()
+	keys, version := reads.states()
 	b.addReply(new(Array(keys...)))
 	if b.refusal != nil {
 		return *b.refusal
 	}
-	return Array(append([]Reply{result, Int(int64(index)), Int(int64(since))}, keys...)...)
+	return Array(append([]Reply{result, Int(int64(index)), Int(int64(version))}, keys...)...)
 }
 
 // recorder is the Tx of a preview. It notes which keys are read.
@@ -119,20 +133,20 @@ func (r *recorder) record(keys ...[]byte) {
 	}
 }
 
-// states returns the keys for ParsePreview, and Preview.Since. The commands must have been taken
+// states returns the keys for ParsePreview, and Preview.Version. The commands must have been taken
 // back. That has also brought back what they found expired, and these lookups remove it for good.
-func (r *recorder) states() (keys []Reply, since uint64) {
-	const unknown = math.MaxInt64
+func (r *recorder) states() (keys []Reply, version uint64) {
 	for _, name := range r.keys {
 		key := []byte(name)
 		meta, found := r.WholeTx.Lookup(key)
 		switch {
 		case keyspace.IsFieldTimer(key): // the hash itself is watched
 		case found:
-			keys, since = append(keys, Bulk(key), Int(1)), max(since, min(meta.Version, unknown))
+			keys = append(keys, Bulk(key), Int(1))
+			version = max(version, min(meta.Version, math.MaxInt64)) // a pending write has the highest
 		default:
-			keys, since = append(keys, Bulk(key), Int(0)), unknown
+			keys = append(keys, Bulk(key), Int(0))
 		}
 	}
-	return keys, since
+	return keys, version
 }

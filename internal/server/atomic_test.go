@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
 // everyKindOfWrite changes the keys that fillEveryType has made, and others.
@@ -123,9 +125,20 @@ func TestManyPreviewsShowOneState(t *testing.T) {
 			other.want("MSET quiet old last old"+pairs, "OK")
 			c.want("UNWATCH; MULTI PREVIEW; EXISTS"+keys+"; EXEC", "[100]")
 			other.ask(change)
-			c.want("MULTI PREVIEW; GET quiet; EXEC", "[old]")
+			c.want("MULTI PREVIEW; MGET quiet absent; EXEC", "[[old nil]]")
 			c.want("MULTI PREVIEW; GET last; EXEC", "nil")
 			c.want("MULTI ATOMIC; SET done 1; EXEC", "nil")
+		}
+		// A flush deletes a key without a write to it. A key of etcd makes FLUSHALL write markers.
+		for _, withEtcd := range []bool{false, true} {
+			if withEtcd {
+				_, err := pb.NewKVClient(h.etcd(h.leader())).Put(h.ctx, &pb.PutRequest{Key: []byte("e")})
+				h.must(err)
+			}
+			other.want("MSET last old"+pairs, "OK")
+			c.want("UNWATCH; MULTI PREVIEW; EXISTS"+keys+"; EXEC", "[100]")
+			other.want("FLUSHALL", "OK")
+			c.want("MULTI PREVIEW; GET last; EXEC", "nil")
 		}
 	})
 }
@@ -175,7 +188,7 @@ func TestModesRefuseWhatCannotBeTakenBack(t *testing.T) {
 		c.want("MULTI PREVIEW; KEYS *", "ERR KEYS is not allowed in MULTI PREVIEW")
 		c.want("DISCARD; MULTI; INCR n; MULTI ATOMIC; EXEC", "EXECABORT")
 		c.want("MULTI TWICE", "ERR wrong number of arguments")
-		c.want("MULTI ATOMIC; DBSIZE; EXEC", "[0]")
+		c.want("MULTI ATOMIC; KEYS n; EXEC", "[[]]")
 	})
 }
 

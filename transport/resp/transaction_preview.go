@@ -18,12 +18,12 @@ const fewWatched = 64
 //
 // If each preview checked all watched keys, a transaction would take time by the square of its
 // reads. But a key that has not changed since the last check shows what it would have shown then.
-// So with many watched keys, the check is only made for a key that is newer, or missing.
+// So with many watched keys, the check is only made for a key that may be newer.
 func (c *session) preview(data []dispatch.Request) command.Reply {
 	c.finishBatch()
 	if c.tx.checkedAt != 0 && len(c.tx.watched) > fewWatched && len(data) > 0 {
 		p, ran := c.runPreview(nil, data)
-		if !ran || p.Since <= c.tx.checkedAt {
+		if !ran || c.readNothingNew(&p) {
 			return c.watchRead(&p)
 		}
 	}
@@ -32,6 +32,26 @@ func (c *session) preview(data []dispatch.Request) command.Reply {
 		c.tx.checkedAt = p.Index
 	}
 	return c.watchRead(&p)
+}
+
+// readNothingNew reports whether the keys of a preview were the same at the last check.
+func (c *session) readNothingNew(p *command.Preview) bool {
+	since := c.tx.checkedAt
+	if p.Version > since {
+		return false
+	}
+	watched := p.MissingSince(since)
+	if watched == nil {
+		return true
+	}
+	// The leader may have to search its log, which must cost less than checking all keys.
+	const keysPerEntry = 16
+	if p.Index > since+uint64(len(c.tx.watched)/keysPerEntry) {
+		return false
+	}
+	var call dispatch.Batch
+	refused := c.client.AddTransaction(&call, command.TxPlain, watched, nil)
+	return refused == nil && c.exec(&call)[0].Kind() == command.KindArray
 }
 
 // runPreview passes a preview to the backend. Unless it has run, the result has only a reply.

@@ -12,7 +12,11 @@ var transactionChanges = []change{
 	}},
 	// The same, but only with many watched keys.
 	{"preview-trusts-a-newer-key", "internal/server TestManyPreviewsShowOneState", `got \[new\], want nil`, edits{
-		{"transport/resp/transaction_preview.go", `p.Since <= c.tx.checkedAt`, `true`},
+		{"transport/resp/transaction_preview.go", `p.Version > since`, `false`},
+	}},
+	// The same for a key that a flush has deleted.
+	{"preview-trusts-a-flushed-key", "internal/server TestManyPreviewsShowOneState", `got \[nil\], want nil`, edits{
+		{"command/call_multi_preview.go", `return append(watched, Watched{Key: keyspace.Level, Index: index, Existed: true})`, `return watched`},
 	}},
 	// A read misses the transaction's own RENAME or script, which names other keys.
 	{"read-misses-an-own-script", "client TestTransactionReadsItsOwnWrites", `, want `, edits{
