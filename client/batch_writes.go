@@ -87,7 +87,8 @@ func (b *Batch) DeleteIfEquals(key string, expected []byte) {
 	b.add(newRequest("DELEX", key, "IFEQ", string(expected)), nil)
 }
 
-// DeleteIfRevision adds [Client.DeleteIfRevision]; its result is read with Int: 0 if the key was written.
+// DeleteIfRevision adds [Client.DeleteIfRevision]; its result is read with Int: 0 if the key was
+// written.
 func (b *Batch) DeleteIfRevision(key string, revision int64) {
 	b.add(newRequest("DELEX", key, "IFREV", number(revision)), nil)
 }

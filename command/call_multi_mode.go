@@ -43,7 +43,7 @@ func (m TxMode) Refuses(spec *Spec) *Reply {
 	}
 	undoable := spec.Name == "select" || spec.Class.Data() && !spec.Is(changesLeader)
 	unnamedKeys := spec.Class == ReadAll && !spec.Is(fillsPatterns) || spec.Class == Read && !spec.HasKeys()
-	why := ""
+	var why string
 	switch {
 	case !undoable:
 		why = "in MULTI ATOMIC or MULTI PREVIEW: only commands on data and SELECT can be taken back"
@@ -84,7 +84,8 @@ func modeOf(header []byte) TxMode {
 	return TxMode(d.rest[0])
 }
 
-// ExplainOldLeader replaces the refusals of a leader that knows no modes by one that says what to do.
+// ExplainOldLeader replaces the refusals of a leader that knows no modes. The new ones say what
+// to do.
 func ExplainOldLeader(calls []Call, replies []Reply) {
 	for i := range replies {
 		if calls[i].IsTransaction() && replies[i].IsErr() && replies[i].text == errTransaction+"1 bytes too many" {
