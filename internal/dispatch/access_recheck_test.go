@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/command"
 	"github.com/raftcask/raftcask/command/eval"
 )
 
@@ -69,7 +70,7 @@ func TestTransactionsAndScriptsThatWaitedRunWithThePresentRights(t *testing.T) {
 			c.ask("AUTH u pw", "OK")
 			var batch Batch
 			if queued, ok := strings.CutPrefix(line, "MULTI "); ok {
-				c.AddTransaction(&batch, nil, []Request{c.admit(queued)})
+				c.AddTransaction(&batch, command.TxPlain, nil, []Request{c.admit(queued)})
 			} else {
 				c.Add(&batch, c.admit(line))
 			}

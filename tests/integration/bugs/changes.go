@@ -29,6 +29,7 @@ var changes = slices.Concat(
 	streamChanges,
 	followerChanges,
 	onceChanges,
+	transactionChanges,
 	feedChanges,
 	etcdChanges,
 	heldChanges,
