@@ -14,6 +14,8 @@ import (
 
 	etcd "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/raftcask/raftcask/bench/internal/rounds"
 )
 
 // The etcd that moves has so many leases, and so many writers, each of which rests after a put.
@@ -44,7 +46,7 @@ func measureMove(ctx context.Context, o options, text io.Writer) error {
 	var writers errgroup.Group
 	var writes float64
 	writers.Go(func() (err error) {
-		writes, err = rate(writing, moveWriters, time.Hour, func(int) error {
+		writes, err = rounds.Rate(writing, moveWriters, time.Hour, func(int) error {
 			time.Sleep(moveRest)
 			_, err := from.client.Put(ctx, fmt.Sprintf("/move/%08d", rand.IntN(o.moveKeys)), value(moveValueBytes))
 			return err

@@ -53,28 +53,9 @@ func value(bytes int) string {
 	return string(b)
 }
 
-// rate calls do from n goroutines for a time, and returns the calls a second.
-func rate(ctx context.Context, n int, d time.Duration, do func(caller int) error) (float64, error) {
-	var done atomic.Int64
-	began := time.Now()
-	all, ctx := errgroup.WithContext(ctx)
-	for caller := range n {
-		all.Go(func() error {
-			for ; time.Since(began) < d && ctx.Err() == nil; done.Add(1) {
-				if err := do(caller); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
-	}
-	err := all.Wait()
-	return float64(done.Load()) / time.Since(began).Seconds(), err
-}
-
-// calls returns a round that is rate.
+// calls returns a round that is rounds.Rate.
 func calls(ctx context.Context, n int, do func(caller int) error) round {
-	return func(length time.Duration) (float64, error) { return rate(ctx, n, length, do) }
+	return func(length time.Duration) (float64, error) { return rounds.Rate(ctx, n, length, do) }
 }
 
 // connect returns n clients of the leader, which end with ctx.
@@ -154,7 +135,7 @@ func lists(ctx context.Context, c *cluster, _ options) (round, error) {
 		return nil
 	}
 	return func(length time.Duration) (float64, error) {
-		perSecond, err := rate(ctx, 1, length, list)
+		perSecond, err := rounds.Rate(ctx, 1, length, list)
 		return perSecond * listKeys, err
 	}, c.fill(ctx, "/list/", listKeys, listKeys, 1<<10)
 }
@@ -165,7 +146,7 @@ func eventDelay(ctx context.Context, c *cluster, _ options) (round, error) {
 	created := <-responses
 	return func(length time.Duration) (float64, error) {
 		var delays rounds.Figures
-		_, err := rate(ctx, 1, length, func(int) error {
+		_, err := rounds.Rate(ctx, 1, length, func(int) error {
 			began, put := time.Now(), make(chan error, 1)
 			failed, fail := context.WithCancel(ctx)
 			defer fail()
@@ -214,7 +195,7 @@ func events(ctx context.Context, c *cluster, _ options) (round, error) {
 		received.Store(0)
 		written.Store(0)
 		began := time.Now()
-		_, err := rate(ctx, 8, length, func(i int) error {
+		_, err := rounds.Rate(ctx, 8, length, func(i int) error {
 			for written.Load()-received.Load()/watchers > 200 && time.Since(began) < length { // so that the end comes soon
 				time.Sleep(time.Millisecond)
 			}

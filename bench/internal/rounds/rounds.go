@@ -2,9 +2,13 @@
 package rounds
 
 import (
+	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // Plan says how often each system is measured, and for how long.
@@ -51,6 +55,25 @@ func Take[T any](p Plan, systems int, measure func(system int, length time.Durat
 		}
 	}
 	return results, nil
+}
+
+// Rate calls do from n goroutines for a time, and returns the calls a second.
+func Rate(ctx context.Context, n int, d time.Duration, do func(caller int) error) (float64, error) {
+	var done atomic.Int64
+	began := time.Now()
+	all, ctx := errgroup.WithContext(ctx)
+	for caller := range n {
+		all.Go(func() error {
+			for ; time.Since(began) < d && ctx.Err() == nil; done.Add(1) {
+				if err := do(caller); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	err := all.Wait()
+	return float64(done.Load()) / time.Since(began).Seconds(), err
 }
 
 // Figures has a figure for each round.
