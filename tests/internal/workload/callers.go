@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,9 +28,12 @@ type caller interface {
 }
 
 // classifyError decides what an error reply says of its command. A read that was not answered counts
-// as not applied.
+// as not applied. A rollback counts as the error of its command, which is what the SDK reports.
 func classifyError(text string) answer {
 	switch harness.FirstWord(text) {
+	case "ROLLBACK":
+		_, text, _ = strings.Cut(strings.TrimPrefix(text, "ROLLBACK "), " ")
+		return classifyError(text)
 	case "UNKNOWN":
 		return answer{outcome: harness.Unknown}
 	case "TRYAGAIN", "CLUSTERDOWN", "LOADING", "READONLY", "MOVED", "EXECABORT", "OOM":
@@ -61,6 +65,9 @@ func (f *Traffic) newSDK() *client.Client {
 }
 
 func (s sdkCaller) call(ctx context.Context, commands ...[]string) []answer {
+	if isTransaction(commands) {
+		return s.transact(ctx, commands)
+	}
 	var batch client.Batch
 	for _, c := range commands {
 		batch.Do(anys(c)...)
@@ -123,6 +130,13 @@ func AskAs(access harness.Access, dial Dial, addr string, timeout time.Duration,
 }
 
 func (r *rawCaller) call(ctx context.Context, commands ...[]string) []answer {
+	if slices.Equal(commands[0], strings.Fields(previewMulti)) { // it watches the keys that it has read
+		return r.send(ctx, slices.Concat(commands, one("UNWATCH")))[:len(commands)]
+	}
+	return r.send(ctx, commands)
+}
+
+func (r *rawCaller) send(ctx context.Context, commands [][]string) []answer {
 	answers := make([]answer, len(commands))
 	if err := r.dial(ctx); err != nil {
 		for i := range answers {
@@ -183,14 +197,22 @@ func (r *rawCaller) connectAhead(ctx context.Context) {
 }
 
 func classifyRaw(reply any) answer {
-	switch v := reply.(type) {
-	case harness.RedisError:
-		return classifyError(string(v))
-	case harness.SimpleString:
-		return answer{harness.Acknowledged, string(v)}
-	default:
-		return answer{harness.Acknowledged, reply}
+	if text, failed := reply.(harness.RedisError); failed {
+		return classifyError(string(text))
 	}
+	return answer{harness.Acknowledged, withPlainStrings(reply)}
+}
+
+func withPlainStrings(reply any) any {
+	switch v := reply.(type) {
+	case harness.SimpleString:
+		return string(v)
+	case []any:
+		for i := range v {
+			v[i] = withPlainStrings(v[i])
+		}
+	}
+	return reply
 }
 
 func (r *rawCaller) close() {

@@ -3,6 +3,7 @@ package workload
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -77,6 +78,16 @@ func TestHistoryCheckSeesEachKindOfLie(t *testing.T) {
 		{"RENAME that left its source", ops{
 			did(0, 0, 1, "OK", "SET", "k0", "a"), did(0, 2, 3, "OK", "RENAME", "k0", "k1"), did(0, 4, 5, []any{"a", "a"}, "MGET", "k0", "k1"),
 		}, false},
+		{"MULTI goes on after an error", ops{
+			did(0, 0, 1, []any{int64(1), failingError}, plainMulti, "INCRBY k0 1", "RENAME k1 k2"), did(1, 2, 3, "1", "GET", "k0"),
+		}, true},
+		{"rollback", ops{did(0, 0, 1, failingError, atomicMulti, "INCRBY k0 1", "RENAME k1 k2"), did(1, 2, 3, nil, "GET", "k0")}, true},
+		{"half of a rollback", ops{did(0, 0, 1, failingError, atomicMulti, "INCRBY k0 1", "RENAME k1 k2"), did(1, 2, 3, "1", "GET", "k0")}, false},
+		{"half of an unknown rollback", ops{lost(0, 0, atomicMulti, "INCRBY k0 1", "RENAME k1 k2"), did(1, 2, 3, "1", "GET", "k0")}, false},
+		{"rollback without a cause", ops{did(0, 0, 1, failingError, atomicMulti, "INCRBY k0 1", "RENAME k0 k2")}, false},
+		{"read that misses its own write", ops{did(0, 0, 1, []any{int64(1), nil}, atomicMulti, "INCRBY k0 1", "GET k0")}, false},
+		{"preview", ops{did(0, 0, 1, []any{int64(1)}, previewMulti, "INCRBY k0 1"), did(1, 2, 3, nil, "GET", "k0")}, true},
+		{"preview that others see", ops{did(0, 0, 3, []any{int64(1)}, previewMulti, "INCRBY k0 1"), did(1, 1, 2, "1", "GET", "k0")}, false},
 		{"key that expires in time", ops{did(0, 0, 1, "OK", "SET", "k0", "a", "PX", "1000"), did(1, 1.5, 1.6, "a", "GET", "k0"), did(1, 2, 3, nil, "GET", "k0")}, true},
 		{"expired key that is there", ops{did(0, 0, 1, "OK", "SET", "k0", "a", "PX", "1000"), did(1, 2.1, 3, "a", "GET", "k0")}, false},
 		{"key that expires too soon", ops{did(0, 0, 1, "OK", "SET", "k0", "a", "PX", "1000"), did(1, 0.8, 0.9, nil, "GET", "k0"), did(1, 0.5, 0.6, "a", "GET", "k0")}, false},
@@ -214,6 +225,9 @@ func TestSemanticsAgreeWithRedis(t *testing.T) {
 		for i := range 1000 {
 			d := &draw{Rand: rng, group: strings.ReplaceAll(k.name, " ", "-"), unique: "v" + string(rune('a'+i%26))}
 			commands, call := k.draw(d), time.Since(begin).Nanoseconds()
+			if slices.ContainsFunc(commands, func(args []string) bool { return args[0] == "MULTI" && len(args) > 1 }) {
+				continue // Redis has neither rollbacks nor previews
+			}
 			answers := make([]answer, len(commands))
 			for i, args := range commands {
 				answers[i] = classifyRaw(c.Do(args...))

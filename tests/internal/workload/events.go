@@ -24,7 +24,7 @@ redis.call('PUBLISH', 'events', n .. ' ' .. ARGV[1])
 return n`
 
 // events checks that watchers and subscribers get exactly the committed writes, that a read after
-// an event sees it, and that no write is applied twice.
+// an event sees it, and that no write is applied twice. Rollbacks and previews commit nothing.
 type events struct {
 	findings
 	writers          map[int64]string // by number, from answers, events and messages
@@ -39,7 +39,7 @@ func newEvents() *events { return &events{writers: map[int64]string{}, numbers: 
 func (f *Traffic) startEvents(ctx context.Context, rng *rand.Rand) story {
 	e := newEvents()
 	f.cast(ctx, eventKind, rng, func(a *actor) {
-		got := a.ask("EVAL", eventScript, "0", a.unique)
+		got := writeEvent(a)
 		e.Lock()
 		defer e.Unlock()
 		if n, ok := got.reply.(int64); ok {
@@ -59,6 +59,29 @@ func (f *Traffic) startEvents(ctx context.Context, rng *rand.Rand) story {
 		})
 	}
 	return e
+}
+
+// writeEvent runs eventScript, alone or in a transaction. A rollback or a preview counts as a refused
+// write, whatever its client is told, so nobody may hear of it. The read lets Transact run the script
+// in a preview first.
+func writeEvent(a *actor) answer {
+	write, read := []string{"EVAL", eventScript, "1", "event/number", a.unique}, []string{"GET", "event/number"}
+	_, isSDK := a.caller.(sdkCaller)
+	switch n := a.IntN(8); {
+	case n == 0:
+		a.askTransaction(atomicMulti, write, read, failingCommand())
+		return answer{outcome: harness.NotApplied}
+	case n == 1 && !isSDK:
+		a.askTransaction(previewMulti, write, read)
+		return answer{outcome: harness.NotApplied}
+	case n == 2:
+		got := a.askTransaction(atomicMulti, write, read)
+		if replies, ok := got.reply.([]any); ok {
+			got.reply = replies[0]
+		}
+		return got
+	}
+	return a.ask(write...)
 }
 
 func (e *events) noteLocked(source string, n int64, writer string) {
@@ -221,7 +244,7 @@ func (e *events) verdict() ([]error, string) {
 	defer e.Unlock()
 	for _, writer := range e.refused {
 		if n, applied := e.numbers[writer]; applied {
-			e.violateLocked("write %s was refused, and applied as %d", writer, n)
+			e.violateLocked("write %s was refused or taken back, and applied as %d", writer, n)
 		}
 	}
 	return e.violations, fmt.Sprintf("%d writes were heard %d times by watchers and subscribers; watchers began again %d times", len(e.writers), e.heard, e.restarted)

@@ -72,12 +72,20 @@ func (j *jobs) note(key string, change func(*ledger)) {
 }
 
 func (l *ledger) take(reply any, sent time.Time) {
+	for _, job := range jobsIn(reply) {
+		l.taken[job]++
+		l.stocked[job] = span{l.stocked[job].from, sent}
+	}
+}
+
+// jobsIn returns the strings of a reply that end with jobPadding, without it.
+func jobsIn(reply any) (jobs []string) {
 	for _, text := range leaves(reply) {
 		if job, ok := strings.CutSuffix(text, jobPadding); ok {
-			l.taken[job]++
-			l.stocked[job] = span{l.stocked[job].from, sent}
+			jobs = append(jobs, job)
 		}
 	}
+	return jobs
 }
 
 func (f *Traffic) startJobs(ctx context.Context, rng *rand.Rand) story {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strconv"
-	"strings"
 
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
@@ -22,6 +21,7 @@ type draw struct {
 	*rand.Rand
 	group  string // the keys' common beginning
 	unique string // a word that no other step uses
+	forSDK bool   // the commands go to an sdkCaller
 }
 
 func (d *draw) key(slot int) string { return d.group + "-" + strconv.Itoa(slot) }
@@ -134,28 +134,7 @@ var kinds = []kind{
 		}
 		return one("EVAL", script, "2", a, b, strconv.Itoa(1+d.IntN(1_000_000)))
 	}},
-	{transactionKind, func(d *draw) [][]string {
-		var commands [][]string
-		if d.IntN(2) == 0 {
-			a, _ := d.twoKeys()
-			commands = [][]string{{"WATCH", a}, {"GET", a}}
-		}
-		commands = append(commands, []string{"MULTI"})
-		for range 1 + d.IntN(3) {
-			a, b := d.twoKeys()
-			switch d.IntN(4) {
-			case 0:
-				commands = append(commands, []string{"INCRBY", a, strconv.Itoa(1 + d.IntN(1_000_000))})
-			case 1:
-				commands = append(commands, []string{"COPY", a, b, "REPLACE"})
-			case 2:
-				commands = append(commands, []string{"DEL", a})
-			default:
-				commands = append(commands, []string{"MGET", d.key(0), d.key(1), d.key(2)})
-			}
-		}
-		return append(commands, []string{"EXEC"})
-	}},
+	{"transaction", drawTransaction},
 	{"expiry", func(d *draw) [][]string {
 		ms := strconv.Itoa(20 + d.IntN(1000))
 		switch d.IntN(12) {
@@ -197,36 +176,6 @@ var kinds = []kind{
 	{"bitmap", drawBitmap},
 }
 
-// transactionKind needs a client with its own connection. The SDK does not offer that, so only a
-// rawCaller sends transactions.
-const transactionKind = "transaction"
-
-// folded turns the commands of a transaction into one operation, which has the reply of EXEC. If
-// the transaction began with WATCH and GET and was applied, the read is part of the operation.
-func folded(commands [][]string, answers []answer) ([][]string, []answer) {
-	watched := commands[0][0] == "WATCH"
-	if !watched && commands[0][0] != "MULTI" {
-		return commands, answers
-	}
-	whole, exec := []string{"EXEC"}, answers[len(answers)-1]
-	if watched {
-		read := answers[1]
-		replies, applied := exec.reply.([]any)
-		switch {
-		case exec.outcome == harness.Acknowledged && exec.reply == nil: // somebody else has written to the key
-			return commands[1:2], answers[1:2]
-		case applied && read.outcome == harness.Acknowledged:
-			whole = append(whole, strings.Join(commands[1], " "))
-			exec.reply = append([]any{read.reply}, replies...)
-		}
-		commands = commands[2:]
-	}
-	for _, c := range commands[1 : len(commands)-1] {
-		whole = append(whole, strings.Join(c, " "))
-	}
-	return one(whole...), []answer{exec}
-}
-
 const moveScript = `return {redis.call('DECRBY', KEYS[1], ARGV[1]), redis.call('INCRBY', KEYS[2], ARGV[1])}`
 
 // takeLong makes a script a long command, by the number of arguments of one call.
@@ -246,7 +195,7 @@ func (d *draw) twoKeys() (a, b string) {
 // answer was lost.
 func readsOnly(args []string) bool {
 	switch args[0] {
-	case "GET", "MGET", "STRLEN", "EXISTS", "PTTL", "GETBIT":
+	case "GET", "MGET", "STRLEN", "EXISTS", "PTTL", "GETBIT", previewMulti:
 		return true
 	}
 	return false

@@ -162,12 +162,8 @@ func evaluate(state *groupState, in opInput) any {
 		return int64(1)
 	case "EVAL": // always moveScript
 		return []any{increment(key(3), "-"+args[5]), increment(key(4), args[5])}
-	case "EXEC":
-		var replies []any
-		for _, command := range args[1:] {
-			replies = append(replies, evaluate(state, opInput{args: strings.Fields(command), call: in.call, ret: in.ret}))
-		}
-		return replies
+	case plainMulti, atomicMulti, previewMulti:
+		return evaluateTransaction(state, in)
 	case "STRLEN":
 		return int64(len(expand(key(1).value)))
 	case "INCRBY":

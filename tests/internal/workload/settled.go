@@ -84,19 +84,19 @@ func compareSettled(node string, keys []string, values []any, settled map[string
 	return violations
 }
 
-// mustRead reads from a cluster that nobody disturbs.
-func mustRead(t testing.TB, c *rawCaller, args []string) []any {
+// mustRead reads from a cluster that nobody disturbs. It returns the reply to the last command.
+func mustRead(t testing.TB, c *rawCaller, commands ...[]string) []any {
 	t.Helper()
 	for deadline := time.Now().Add(HealBound); ; {
 		ctx, cancel := context.WithTimeout(context.Background(), harness.OpTimeout)
-		a := c.call(ctx, args)[0]
+		a := c.call(ctx, commands...)[len(commands)-1]
 		cancel()
 		values, ok := a.reply.([]any)
 		if a.outcome == harness.Acknowledged && ok {
 			return values
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("%.60q through %s: %v", args, c.addr, a)
+			t.Fatalf("%.60q through %s: %v", commands, c.addr, a)
 			return nil
 		}
 		time.Sleep(20 * time.Millisecond)

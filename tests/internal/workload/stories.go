@@ -12,7 +12,7 @@ import (
 )
 
 // A story is traffic that has a checker of its own, because its promise is about more than one
-// history of a few keys: events, leases and jobs.
+// history of a few keys: events, leases, jobs and transfers.
 type story interface {
 	// drain finishes the work, and checks what can be checked only while the cluster is whole and the
 	// clients pause.
@@ -30,6 +30,9 @@ func (f *Traffic) startStories(ctx context.Context, rng *rand.Rand) {
 	}
 	if f.has(jobKind) || f.has(accountKind) {
 		f.stories = append(f.stories, f.startJobs(ctx, rng))
+	}
+	if f.has(transferKind) {
+		f.stories = append(f.stories, f.startTransfers(ctx, rng))
 	}
 }
 
@@ -60,8 +63,9 @@ type actor struct {
 	unique string // a word that no other step uses
 }
 
-// cast starts a client that follows the leader, and one for each node. They repeat step.
-func (f *Traffic) cast(ctx context.Context, kind string, rng *rand.Rand, step func(*actor)) {
+// cast starts a client that follows the leader, one for each node, and any further ones. They
+// repeat step.
+func (f *Traffic) cast(ctx context.Context, kind string, rng *rand.Rand, step func(*actor), further ...caller) {
 	if !f.has(kind) {
 		return
 	}
@@ -69,7 +73,7 @@ func (f *Traffic) cast(ctx context.Context, kind string, rng *rand.Rand, step fu
 	for _, addr := range f.addrs {
 		callers = append(callers, f.raw(addr))
 	}
-	for id, c := range callers {
+	for id, c := range append(callers, further...) {
 		a := &actor{Rand: rand.New(rand.NewPCG(rng.Uint64(), uint64(id))), caller: c, counts: f.counts[kind], pace: f.pace}
 		f.wg.Go(func() {
 			defer c.close()
@@ -85,8 +89,9 @@ func (f *Traffic) cast(ctx context.Context, kind string, rng *rand.Rand, step fu
 }
 
 // ask sends one command, and counts its outcome.
-func (a *actor) ask(args ...string) answer {
-	got := askOnce(a.caller, args...)
+func (a *actor) ask(args ...string) answer { return a.count(askOnce(a.caller, args...)) }
+
+func (a *actor) count(got answer) answer {
 	switch got.outcome {
 	case harness.Acknowledged:
 		a.counts.done.Add(1)

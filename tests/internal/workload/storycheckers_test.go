@@ -1,6 +1,8 @@
 package workload
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -37,7 +39,7 @@ func TestStoriesNoticeWhatTheyLookFor(t *testing.T) {
 		`"1" after write 1`:       watch("x", "N 1 W a", "N 1 W a"),
 		"part of a transaction":   watch("x", "N 1"),
 		"applied twice":           watch("x", "N 1 W a", "N 2 W a"),
-		"refused, and applied":    watch("a", "N 1 W a"),
+		"taken back, and applied": watch("a", "N 1 W a"),
 		"two holders":             &leases{holdings: []holding{{"b", 19, 30}, {"a", 10, 20}}},
 		"job a was there":         withNils(during(11, 30), during(12, 13)),
 		"jobs are gone":           balance(ledger{pushed: acknowledged}),
@@ -47,6 +49,41 @@ func TestStoriesNoticeWhatTheyLookFor(t *testing.T) {
 		violations, _ := s.verdict()
 		if want == "" && len(violations) > 0 || want != "" && (len(violations) != 1 || !strings.Contains(violations[0].Error(), want)) {
 			t.Errorf("found %v, want %q", violations, want)
+		}
+	}
+}
+
+func TestTransferThatIsNotAppliedWholeAndOnceIsSeen(t *testing.T) {
+	done, failed, lost := answer{harness.Acknowledged, []any{}}, answer{harness.Acknowledged, failingError}, answer{outcome: harness.Unknown}
+	everywhere := func(names ...string) [][]string { return slices.Repeat([][]string{names}, len(journals)) }
+	once, never := books{[bankAccounts]int{-5, 5}, everywhere("a")}, books{entries: everywhere()}
+	for _, test := range []struct {
+		name, multi string
+		failsAt     int
+		got         answer
+		found       books
+		want        string
+	}{
+		{"a commit", atomicMulti, -1, done, once, ""},
+		{"a lost answer to a commit", atomicMulti, -1, lost, once, ""},
+		{"a lost request", atomicMulti, -1, lost, never, ""},
+		{"a rollback", atomicMulti, 2, failed, never, ""},
+		{"a preview", previewMulti, -1, done, never, ""},
+		{"a lost commit", atomicMulti, -1, done, never, "applied 0 times"},
+		{"a repeated commit", atomicMulti, -1, lost, books{[bankAccounts]int{-10, 10}, everywhere("a", "a")}, "applied 2 times"},
+		{"a rollback that stays", atomicMulti, 2, lost, once, "applied 1 times"},
+		{"a preview that stays", previewMulti, -1, done, once, "applied 1 times"},
+		{"an error that is not reported", atomicMulti, 2, done, never, "MULTI ATOMIC of transfer"},
+		{"an error without a cause", atomicMulti, -1, answer{harness.Acknowledged, harness.RedisError("ERR no")}, once, "ERR no"},
+		{"only the payer", atomicMulti, 0, failed, books{[bankAccounts]int{-5}, everywhere()}, "the accounts have [-5 0"},
+		{"only one collection", atomicMulti, 2, failed, books{entries: [][]string{nil, {"a"}}}, "the hash has other transfers"},
+	} {
+		s := &transfers{sent: map[string]*transfer{}}
+		s.note(&transfer{name: "a", to: 1, amount: 5, failsAt: test.failsAt}, test.multi, test.got)
+		s.balance(test.found)
+		violations, _ := s.verdict()
+		if (len(violations) == 0) != (test.want == "") || !strings.Contains(fmt.Sprint(violations), test.want) {
+			t.Errorf("%s: found %v, want %q", test.name, violations, test.want)
 		}
 	}
 }

@@ -6,16 +6,19 @@
 //	violations := traffic.Finish().Violations
 //
 // Traffic of several kinds (kinds.go) goes through two sorts of clients (callers.go). Some of it is
-// stale reads (stalereads.go), and some registers are used over HTTP (httpcaller.go). At each
-// checkpoint the clients pause. The replicas must have equal digests at the same entry
+// transactions (transactions.go) and stale reads (stalereads.go), and some registers are used over
+// HTTP (httpcaller.go).
+//
+// At each checkpoint the clients pause. The replicas must have equal digests at the same entry
 // (replicas.go). Every key is read through every node, and keys from before earlier checkpoints
 // must have kept their values (settled.go). The tool porcupine checks the histories (histories.go)
 // against the meaning of the commands (semantics.go). If no order explains a history, its text and
 // a picture of it are written to ArtifactsDir. To add traffic, append to kinds.
 //
-// Three stories (stories.go) have checkers of their own: watchers and subscribers get exactly the
-// committed writes (events.go), no two leases hold one key (leases.go), and no job is lost or taken
-// twice (jobs.go). The tests give each checker wrong histories, which it must refuse.
+// Four stories (stories.go) have checkers of their own: watchers and subscribers get exactly the
+// committed writes (events.go), no two leases hold one key (leases.go), no job is lost or taken
+// twice (jobs.go), and a transaction is applied whole or not at all (transfers.go). The tests give
+// each checker wrong histories, which it must refuse.
 //
 // Workers (workers.go) run beside the traffic, on queues whose jobs must not get lost.
 package workload
@@ -94,7 +97,7 @@ func Kinds() (names []string) {
 	for _, k := range kinds {
 		names = append(names, k.name)
 	}
-	return append(names, ShortReads, staleKind, httpKind, eventKind, leaseKind, jobKind, accountKind)
+	return append(names, ShortReads, staleKind, httpKind, eventKind, leaseKind, jobKind, accountKind, transferKind)
 }
 
 // Traffic is a set of clients. For each kind, one client follows the leader, and two stay with one
@@ -163,11 +166,7 @@ func Start(t testing.TB, o Options, rng *rand.Rand) *Traffic {
 		if !f.has(k.name) {
 			continue
 		}
-		var first caller = f.raw(f.addrs[i%len(f.addrs)])
-		if k.name != transactionKind {
-			first = f.newSDKCaller()
-		}
-		for _, c := range []caller{first, f.raw(f.addrs[i%len(f.addrs)]), f.raw(f.addrs[(i+1)%len(f.addrs)])} {
+		for _, c := range []caller{f.newSDKCaller(), f.raw(f.addrs[i%len(f.addrs)]), f.raw(f.addrs[(i+1)%len(f.addrs)])} {
 			id++
 			me, clientRng := id, rand.New(rand.NewPCG(rng.Uint64(), uint64(id)))
 			f.wg.Go(func() {
@@ -244,10 +243,11 @@ func (f *Traffic) group(kind string, rng *rand.Rand) string {
 }
 
 func (f *Traffic) work(ctx context.Context, id int, k kind, n *counts, c caller, rng *rand.Rand) {
+	_, forSDK := c.(sdkCaller)
 	for i := 0; ctx.Err() == nil; i++ {
 		f.gate.enter()
 		group := f.group(k.name, rng)
-		commands := k.draw(&draw{Rand: rng, group: group, unique: fmt.Sprintf("%d.%d", id, i)})
+		commands := k.draw(&draw{Rand: rng, group: group, unique: fmt.Sprintf("%d.%d", id, i), forSDK: forSDK})
 		settled := f.operate(harness.OpTimeout, id, n, group, c, commands)
 		f.gate.leave()
 		rest := harness.RandomDuration(rng, 2*f.pace)
