@@ -62,11 +62,30 @@ const (
 	Answered         // Step.Reply has the reply
 )
 
+// Multi is the command that begins a transaction.
+type Multi string
+
+// The ways to send a step.
+const (
+	Alone   Multi = "" // one command, without a transaction
+	Plain   Multi = "MULTI"
+	Atomic  Multi = "MULTI ATOMIC"
+	Preview Multi = "MULTI PREVIEW"
+)
+
+// MayTakeBack reports whether the transaction is undone at its first error.
+func (m Multi) MayTakeBack() bool { return m == Atomic || m == Preview }
+
+// rollback is the reply to EXEC if the command at this index has failed, and all are undone.
+func rollback(index int, failure harness.RedisError) harness.RedisError {
+	return harness.RedisError(fmt.Sprintf("ROLLBACK %d %s", index, string(failure)))
+}
+
 // Step is one command, or one transaction.
 type Step struct {
 	DB       int
-	Commands [][]string
-	Atomic   bool // the commands stand between MULTI and EXEC
+	Commands [][]string // if Multi may take them back, each must be Undoable
+	Multi    Multi
 	Outcome  Outcome
 	Reply    any // as harness.Redis returns it
 
@@ -76,7 +95,8 @@ type Step struct {
 
 // Writes reports whether the step may change data.
 func (s *Step) Writes() bool {
-	return slices.ContainsFunc(s.Commands, func(args []string) bool { return grammar.Row(args).Class == command.Write })
+	isWrite := func(args []string) bool { return grammar.Row(args).Class == command.Write }
+	return s.Multi != Preview && slices.ContainsFunc(s.Commands, isWrite)
 }
 
 func (s *Step) String() string {
@@ -85,8 +105,8 @@ func (s *Step) String() string {
 		commands = append(commands, fmt.Sprintf("%.40q", args[:min(len(args), 14)]))
 	}
 	text := strings.Join(commands, " ")
-	if s.Atomic {
-		text = "MULTI " + text + " EXEC"
+	if s.Multi != Alone {
+		text = string(s.Multi) + " " + text + " EXEC"
 	}
 	return text
 }
@@ -104,7 +124,7 @@ func (m *Model) explain(steps []*Step, certain bool) error {
 		switch {
 		case s.Outcome == Refused:
 			text, _ := s.Reply.(harness.RedisError)
-			s.AddsNothing = certain && strings.HasPrefix(string(text), "OOM ") && m.addsNothing(s)
+			s.AddsNothing = certain && strings.HasPrefix(string(text), "OOM ") && !s.Multi.MayTakeBack() && m.addsNothing(s)
 		case s.Outcome == Unknown && s.Writes():
 			return m.explainBothWays(s, steps[i+1:])
 		case s.Outcome != Unknown:
@@ -135,9 +155,41 @@ func (m *Model) explainBothWays(unknown *Step, rest []*Step) error {
 }
 
 // apply runs a step, and compares its reply if there is one.
-func (m *Model) apply(s *Step) error {
+func (m *Model) apply(s *Step) (err error) {
+	if !s.Multi.MayTakeBack() {
+		return m.applyEach(s)
+	}
+	if want, fails := m.firstFailure(s); fails {
+		if s.Outcome == Answered && s.Reply != want {
+			return fmt.Errorf("%v got %.200s, and not %s", s, show(s.Reply), want)
+		}
+		return nil
+	}
+	m.mem.Try(func() (keep bool) {
+		err = m.applyEach(s)
+		return s.Multi != Preview
+	})
+	return err
+}
+
+// firstFailure returns the rollback that a step must get, if it has a command that fails. It
+// changes nothing.
+func (m *Model) firstFailure(s *Step) (reply harness.RedisError, fails bool) {
+	m.mem.Try(func() (keep bool) {
+		for i, args := range s.Commands {
+			if reply, fails = m.run(s.DB, args).(harness.RedisError); fails {
+				reply = rollback(i, reply)
+				break
+			}
+		}
+		return false
+	})
+	return reply, fails
+}
+
+func (m *Model) applyEach(s *Step) error {
 	replies, _ := s.Reply.([]any)
-	if !s.Atomic {
+	if s.Multi == Alone {
 		replies = []any{s.Reply}
 	}
 	if s.Outcome == Answered && len(replies) != len(s.Commands) {

@@ -23,7 +23,8 @@ const (
 // modes change how a connection treats later commands. $key stands for a key of the conversation,
 // and $id for the id of its connection.
 var modes = []string{
-	"HELLO 3", "SELECT 1", "SELECT 99", "MULTI", "WATCH $key", "MONITOR", "READONLY", "RAFTCASK READMODE STALE", asApplication,
+	"HELLO 3", "SELECT 1", "SELECT 99", "MULTI", "MULTI ATOMIC", "MULTI PREVIEW", "WATCH $key",
+	"MONITOR", "READONLY", "RAFTCASK READMODE STALE", asApplication,
 	"CLIENT TRACKING ON", "CLIENT TRACKING ON NOLOOP", "CLIENT TRACKING ON OPTIN", "CLIENT TRACKING ON OPTOUT NOLOOP",
 	"CLIENT TRACKING ON BCAST PREFIX queue: NOLOOP", "CLIENT TRACKING ON REDIRECT $id",
 	"CLIENT REPLY OFF", "CLIENT REPLY SKIP", "CLIENT CAPA REDIRECT", "CLIENT CAPA INDEPENDENT",
@@ -101,7 +102,7 @@ func (c *conversation) addTurn() {
 	case 6:
 		c.add(append([]string{"ONCE", fmt.Sprint(c.rng.Uint64()), "1"}, c.source.Next()...))
 	case 7:
-		c.say("MULTI")
+		c.say(c.pick("MULTI", "MULTI", "MULTI ATOMIC", "MULTI PREVIEW"))
 		c.addTurn()
 		c.addTurn()
 		c.say("EXEC")
@@ -118,7 +119,7 @@ func (c *conversation) say(line string) {
 	}
 	c.add(strings.Fields(strings.ReplaceAll(line, "$key", c.source.Key())))
 	switch line {
-	case "MULTI":
+	case "MULTI", "MULTI ATOMIC", "MULTI PREVIEW":
 		c.queuing = true
 	case "EXEC", "DISCARD":
 		c.queuing = false

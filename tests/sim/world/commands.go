@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/internal/data/mvcc"
+	"github.com/raftcask/raftcask/tests/integration/harness"
 	"github.com/raftcask/raftcask/tests/sim/grammar"
 	"github.com/raftcask/raftcask/tests/sim/model"
 	"github.com/raftcask/raftcask/tests/sim/refusal"
@@ -95,45 +96,67 @@ func (c *commander) draw() (steps []*model.Step) {
 		c.audit()
 		c.renew()
 	}
-	add := func(atomic bool, commands ...[]string) {
-		steps = append(steps, &model.Step{Commands: commands, Atomic: atomic})
+	add := func(multi model.Multi, commands ...[]string) {
+		steps = append(steps, &model.Step{Commands: commands, Multi: multi})
 	}
 	if !c.filled || oneIn(6+c.source.Size/200) {
 		refill := c.source.Refill()
 		for _, args := range refill {
-			add(false, args)
+			add(model.Alone, args)
 		}
 		if key := refill[0][1]; c.plan.shrunk {
 			for _, args := range c.source.Stir(key) {
-				add(false, args)
+				add(model.Alone, args)
 			}
-			add(true, model.Audit(key)...)
+			add(model.Plain, model.Audit(key)...)
 		}
 		c.filled = true
 	}
 	for range 1 + rand.IntN(6) {
 		switch args, n := c.source.Next(), rand.IntN(100); {
 		case n < 8:
-			add(true, args, c.source.Next(), c.source.Next())
+			add(model.Plain, args, c.source.Next(), c.source.Next())
 		case n < 12:
-			add(true, model.Audit(c.source.Key())...)
+			add(model.Plain, model.Audit(c.source.Key())...)
 		case n < 18 && model.Exact(args):
-			add(false, grammar.Script(args, n == 12))
+			add(model.Alone, grammar.Script(args, n == 12))
 		case n < 33 && len(args) > 1 && slices.Contains(c.source.Keys(), args[1]): // before others hide its effect
-			add(false, args)
-			add(true, model.Audit(args[1])...)
+			add(model.Alone, args)
+			add(model.Plain, model.Audit(args[1])...)
+		case n >= 88 && model.Undoable(args):
+			steps = append(steps, c.drawUndoable(args)...)
 		default:
-			add(false, args)
+			add(model.Alone, args)
 		}
 	}
 	if oneIn(600) || oneIn(10) && c.someNodeLags() && !c.flushes.last.since(time.Now().Add(-5*time.Second)) {
-		add(oneIn(3), c.source.Flush())
-		if last := steps[len(steps)-1]; last.Atomic {
-			last.Commands = [][]string{c.source.Next(), last.Commands[0], c.source.Next()}
+		if flush := c.source.Flush(); oneIn(3) {
+			add(model.Plain, c.source.Next(), flush, c.source.Next())
+		} else {
+			add(model.Alone, flush)
 		}
-		add(false, c.source.Next())
+		add(model.Alone, c.source.Next())
 	}
 	return steps
+}
+
+// drawUndoable returns a transaction that begins with this command and may be taken back, and a read
+// of what it has left.
+func (c *commander) drawUndoable(first []string) []*model.Step {
+	s := &model.Step{Commands: [][]string{first}, Multi: pick(model.Atomic, model.Atomic, model.Preview)}
+	for more := rand.IntN(4); more > 0; more-- {
+		if args := c.source.Next(); model.Undoable(args) {
+			s.Commands = append(s.Commands, args)
+		}
+	}
+	if oneIn(8) { // large values, which take many records
+		s.Commands = append(c.source.Refill(), s.Commands...)
+	}
+	if oneIn(3) {
+		missing := c.source.Prefix + "missing"
+		s.Commands = slices.Insert(s.Commands, 1+rand.IntN(len(s.Commands)), []string{"RENAME", missing, missing})
+	}
+	return append([]*model.Step{s}, c.readKeysOf(s)...)
 }
 
 // someNodeLags reports whether a node lacks many entries, so that it may need a snapshot.
@@ -150,7 +173,7 @@ func (c *commander) audit() {
 	for _, key := range c.source.Keys() {
 		reads = append(reads, model.Audit(key)...)
 	}
-	c.play([]*model.Step{{Commands: reads, Atomic: true}})
+	c.play([]*model.Step{{Commands: reads, Multi: model.Plain}})
 }
 
 func has(s *model.Step, names ...string) bool {
@@ -158,7 +181,12 @@ func has(s *model.Step, names ...string) bool {
 }
 
 func isPop(s *model.Step) bool {
-	return !s.Atomic && has(s, "LPOP", "RPOP", "LMPOP", "BLPOP", "BRPOP", "BLMPOP", "ZPOPMIN", "ZPOPMAX", "ZMPOP", "BZPOPMIN", "BZPOPMAX", "BZMPOP")
+	return s.Multi == model.Alone && has(s, "LPOP", "RPOP", "LMPOP", "BLPOP", "BRPOP", "BLMPOP", "ZPOPMIN", "ZPOPMAX", "ZMPOP", "BZPOPMIN", "BZPOPMAX", "BZMPOP")
+}
+
+func isRolledBack(s *model.Step) bool {
+	text, _ := s.Reply.(harness.RedisError)
+	return harness.FirstWord(string(text)) == "ROLLBACK"
 }
 
 // mayHaveReturned reports whether a failure may have brought a popped element back, which the model
@@ -231,16 +259,24 @@ func (c *commander) someTimeout() time.Duration {
 
 // readBack reads, at one moment, the keys of the steps in doubt.
 func (c *commander) readBack(db int, inDoubt []*model.Step) []*model.Step {
-	read := &model.Step{Atomic: true}
+	read := c.readKeysOf(inDoubt...)
+	if read != nil {
+		c.carry(db, read, 2*time.Second)
+	}
+	return read
+}
+
+// readKeysOf returns one step that reads the keys of these steps, or nil if they have none.
+func (c *commander) readKeysOf(steps ...*model.Step) []*model.Step {
+	read := &model.Step{Multi: model.Plain}
 	for _, key := range c.source.Keys() {
-		if slices.ContainsFunc(inDoubt, func(s *model.Step) bool { return slices.Contains(slices.Concat(s.Commands...), key) }) {
+		if slices.ContainsFunc(steps, func(s *model.Step) bool { return slices.Contains(slices.Concat(s.Commands...), key) }) {
 			read.Commands = append(read.Commands, model.Audit(key)...)
 		}
 	}
 	if len(read.Commands) == 0 {
 		return nil
 	}
-	c.carry(db, []*model.Step{read}, 2*time.Second)
 	return []*model.Step{read}
 }
 
@@ -260,6 +296,9 @@ func (c *commander) explain(steps []*model.Step, inDoubt int, flushes int32) (fo
 		}
 		c.object(rightCommands, "%s at %s: %v", c.id, c.at.name, err)
 	}
+	if err == nil && slices.ContainsFunc(steps, isRolledBack) {
+		c.reach(rolledBack)
+	}
 	if err == nil && inDoubt > 0 {
 		c.reach(doubtExplained)
 	}
@@ -276,7 +315,7 @@ func (c *commander) checkRefusals(steps []*model.Step, sent delivery) {
 		if text == "" {
 			continue
 		}
-		if row := grammar.Row(s.Commands[0]); !s.Atomic && !row.Script {
+		if row := grammar.Row(s.Commands[0]); s.Multi == model.Alone && !row.Script {
 			r.Tolerated = !slices.Contains(row.Flags, "denyoom")
 			r.OnlyDeletes = first && has(s, "DEL", "UNLINK")
 		}

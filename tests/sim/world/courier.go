@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math/rand/v2"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/raftcask/raftcask/tests/integration/harness"
@@ -102,21 +103,25 @@ func (c *courier) ticket(place int, s *model.Step) []string {
 }
 
 func (c *courier) encode(place int, s *model.Step) []byte {
-	if !s.Atomic {
+	if s.Multi == model.Alone {
 		return harness.Encode(append(c.ticket(place, s), s.Commands[0]...)...)
 	}
-	request := harness.Encode("MULTI")
+	request := harness.Encode(strings.Fields(string(s.Multi))...)
 	for _, args := range s.Commands {
 		request = append(request, harness.Encode(args...)...)
 	}
-	return append(request, harness.Encode(append(c.ticket(place, s), "EXEC")...)...)
+	request = append(request, harness.Encode(append(c.ticket(place, s), "EXEC")...)...)
+	if s.Multi == model.Preview { // it watches the keys that it has read
+		request = append(request, harness.Encode("UNWATCH")...)
+	}
+	return request
 }
 
 // receive returns the reply to a step. If a transaction is discarded because one of its commands
 // was not queued, that is the command's error.
 func (c *courier) receive(s *model.Step) (reply any, err error) {
 	var refused harness.RedisError
-	for i := 0; s.Atomic && i <= len(s.Commands); i++ {
+	for i := 0; s.Multi != model.Alone && i <= len(s.Commands); i++ {
 		if reply, err = c.conn.conn.Receive(); err != nil {
 			return nil, err
 		}
@@ -126,6 +131,9 @@ func (c *courier) receive(s *model.Step) (reply any, err error) {
 	reply, err = c.conn.conn.Receive()
 	if _, failed := reply.(harness.RedisError); failed && refused != "" {
 		reply = refused
+	}
+	if err == nil && s.Multi == model.Preview {
+		_, err = c.conn.conn.Receive()
 	}
 	return reply, err
 }

@@ -48,6 +48,7 @@ const (
 	oldNodeBack       = "a node of a lost cluster came back"
 	flushedPastNode   = "all keys were flushed while a node lagged"
 	doubtExplained    = "the model explained writes of unknown outcome"
+	rolledBack        = "the model explained the rollback of a transaction"
 	refusedAtLimit    = "a full memory or full disks refused a command"
 	replayedCompacted = "etcd's history was replayed from a compaction"
 	stoppedDegraded   = "a node was shut down in a degraded cluster"
@@ -59,7 +60,7 @@ var rareStates = []string{
 	snapshotInstalled, snapshotBeatLog, receiptUsed, longAcrossTerms, longHoldsOthers, merged, diskWasFull, stoppedByItself, unknownOutcome,
 	votersChanged, longOutage, levelRaised, diedVoting, healed, wasSetBack, holderExcused, historyGone,
 	rotHealed, diedFounding, foundingCut, oldNodeBack, memoryWasFull,
-	flushedPastNode, doubtExplained, refusedAtLimit, replayedCompacted,
+	flushedPastNode, doubtExplained, rolledBack, refusedAtLimit, replayedCompacted,
 	stoppedDegraded, grewFromOne, rolledOut,
 }
 

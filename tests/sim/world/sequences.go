@@ -7,7 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"strconv"
+	"strings"
 	"time"
 
 	"github.com/raftcask/raftcask/tests/integration/harness"
@@ -62,7 +62,7 @@ func someTransaction() (names []string) {
 	}
 	add(rand.IntN(7), "WATCH", "WATCH", "WATCH", "WATCH", otherWrites, otherWrites, "GET", "SET", "SELECT")
 	add(1, "MULTI")
-	add(rand.IntN(4), "GET", "SET", "SET", "DEL", "SELECT", otherWrites)
+	add(rand.IntN(4), "GET", "SET", "SET", "INCR", "DEL", "SELECT", otherWrites)
 	add(1, "EXEC", "EXEC", "EXEC", "DISCARD")
 	return names
 }
@@ -86,12 +86,14 @@ func (s *sequence) play(names []string) bool {
 func (s *sequence) withArguments(name string) []string {
 	key := func() string { return s.prefix + pick("a", "a", "b") }
 	switch name {
-	case "GET", "DEL":
+	case "GET", "INCR", "DEL":
 		return []string{name, key()}
 	case "SET":
-		return []string{name, key(), strconv.Itoa(rand.IntN(3))} // an equal value counts as a write
+		return []string{name, key(), pick("0", "1", "no number")} // an equal value counts as a write
 	case "WATCH":
 		return []string{name, key(), key()}[:2+rand.IntN(2)]
+	case "MULTI":
+		return strings.Fields(string(pick(model.Plain, model.Plain, model.Atomic, model.Preview)))
 	case "SELECT":
 		return []string{name, pick("0", "0", "10")}
 	}
