@@ -19,9 +19,15 @@ const (
 	bankAccounts = 4
 )
 
-// journals are collections of each type. A transfer adds its name to all of them. In the commands,
-// KEY and JOB stand for the key and the name.
-var journals = []struct{ name, add, read, count string }{
+// journal is a collection to which each transfer adds its name. In add and read, KEY and JOB stand
+// for the key and that name.
+type journal struct{ name, add, read, count string }
+
+func (j journal) length(snapshot *client.Snapshot, b bank) (int64, error) {
+	return snapshot.Do(j.count, b.journal(j.name)).Int()
+}
+
+var journals = []journal{
 	{"list", "RPUSH KEY JOB", "LRANGE KEY 0 -1", "LLEN"},
 	{"hash", "HSET KEY JOB 1", "HGETALL KEY", "HLEN"},
 	{"set", "SADD KEY JOB", "SMEMBERS KEY", "SCARD"},
@@ -61,8 +67,8 @@ func (t *transfer) entries() (commands [][]string) {
 // existed, also in a run that ends with a conflict.
 type transfers struct {
 	findings
-	sent                       map[string]*transfer // since the last checkpoint, by name
-	applied, takenBack, audits int
+	sent                                 map[string]*transfer // since the last checkpoint, by name
+	applied, takenBack, audits, ownReads int
 }
 
 func (f *Traffic) startTransfers(ctx context.Context, rng *rand.Rand) story {
@@ -80,7 +86,7 @@ func (s *transfers) step(a *actor, b bank) {
 	var got answer
 	multi := atomicMulti
 	if sdk, isSDK := a.caller.(sdkCaller); isSDK {
-		got = a.count(s.transact(sdk, t, a.IntN(3)))
+		got = a.count(s.transact(sdk, t, a.Rand))
 	} else {
 		if a.IntN(4) == 0 {
 			multi = previewMulti
@@ -110,28 +116,24 @@ func (s *transfers) note(t *transfer, multi string, got answer) {
 	}
 }
 
-// transact runs a transfer with Transact. Its first few runs are audited. Those read so much that
-// they would seldom commit in a busy bank.
-func (s *transfers) transact(sdk sdkCaller, t *transfer, audited int) answer {
+// transact runs a transfer with Transact. Only the first run of its function may check what it reads,
+// because a run with so many reads seldom commits in a busy bank.
+func (s *transfers) transact(sdk sdkCaller, t *transfer, rng *rand.Rand) answer {
 	ctx, cancel := context.WithTimeout(context.Background(), harness.OpTimeout)
 	defer cancel()
+	runs := 0
 	_, err := sdk.Transact(ctx, func(snapshot *client.Snapshot, b *client.Batch) error {
-		audited--
-		if audited < 0 {
-			return t.write(snapshot, b)
+		runs++
+		switch {
+		case runs > 1:
+		case rng.IntN(3) == 0:
+			if err := s.audit(snapshot, t); err != nil {
+				return err
+			}
+		case t.failsAt < 0:
+			return s.writeAndRead(snapshot, b, t, journals[rng.IntN(len(journals))])
 		}
-		before, err := s.audit(snapshot, t)
-		if err != nil {
-			return err
-		}
-		if err := t.write(snapshot, b); err != nil || t.failsAt >= 0 {
-			return err
-		}
-		after, err := s.audit(snapshot, t)
-		if err == nil && after != before+1 {
-			s.violate("the function of transfer %+v saw %d entries before its own, and then %d", *t, before, after)
-		}
-		return err
+		return t.write(snapshot, b)
 	})
 	return classifySDK(client.Result{Value: []any{}, Err: err})
 }
@@ -152,34 +154,57 @@ func (t *transfer) write(snapshot *client.Snapshot, b *client.Batch) error {
 	return nil
 }
 
-// audit reads the accounts and the journals one after another, while others write them. It returns
-// the length of the journals.
-func (s *transfers) audit(snapshot *client.Snapshot, t *transfer) (entries int64, err error) {
+// writeAndRead checks that the function sees its own entry in a journal.
+func (s *transfers) writeAndRead(snapshot *client.Snapshot, b *client.Batch, t *transfer, j journal) error {
+	before, err := j.length(snapshot, t.bank)
+	if err != nil {
+		return err
+	}
+	if err := t.write(snapshot, b); err != nil {
+		return err
+	}
+	after, err := j.length(snapshot, t.bank)
+	if err != nil {
+		return err
+	}
+	s.Lock()
+	defer s.Unlock()
+	s.ownReads++
+	if after != before+1 {
+		s.violateLocked("the function of transfer %+v saw %d entries in the %s before its own, and then %d", *t, before, j.name, after)
+	}
+	return nil
+}
+
+// audit reads the accounts and the journals one after another, while others write them. If one of
+// them writes meanwhile, a read must fail, and the function ends there.
+func (s *transfers) audit(snapshot *client.Snapshot, t *transfer) error {
+	s.Lock()
+	s.audits++
+	s.Unlock()
 	sum := 0
 	for i := range bankAccounts {
 		balance, err := readBalance(snapshot, t.bank.account(i))
 		if err != nil {
-			return 0, err
+			return err
 		}
 		sum += balance
 	}
 	if sum != 0 {
 		s.violate("the function of transfer %+v saw accounts that add up to %d", *t, sum)
 	}
+	var entries int64
 	for i, j := range journals {
-		n, err := snapshot.Do(j.count, t.bank.journal(j.name)).Int()
+		n, err := j.length(snapshot, t.bank)
 		if err != nil {
-			return 0, err
+			return err
 		}
 		if i > 0 && n != entries {
 			s.violate("the function of transfer %+v saw %d entries in the %s, and %d in the %s", *t, entries, journals[i-1].name, n, j.name)
 		}
 		entries = n
 	}
-	s.Lock()
-	defer s.Unlock()
-	s.audits++
-	return entries, nil
+	return nil
 }
 
 func readBalance(snapshot *client.Snapshot, key string) (int, error) {
@@ -265,6 +290,6 @@ func (s *transfers) balance(found books) {
 func (s *transfers) verdict() ([]error, string) {
 	s.Lock()
 	defer s.Unlock()
-	return s.violations, fmt.Sprintf("%d transfers were applied once, and %d rollbacks and previews left nothing; functions read the whole bank %d times",
-		s.applied, s.takenBack, s.audits)
+	return s.violations, fmt.Sprintf("%d transfers were applied once, and %d rollbacks and previews left nothing; functions began %d audits, and read their own entry %d times",
+		s.applied, s.takenBack, s.audits, s.ownReads)
 }
