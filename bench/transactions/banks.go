@@ -17,7 +17,8 @@ type bank interface {
 	io.Closer
 	get(ctx context.Context, key string) (string, error)
 	set(ctx context.Context, key, value string) error
-	// update replaces the values of two keys in one transaction. It calls fn again after a conflict.
+	// update replaces the values of two keys in one transaction. It calls fn again after a
+	// conflict.
 	update(ctx context.Context, first, second string, fn change) error
 }
 

@@ -5,10 +5,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftcask/raftcask/bench/internal/testbed"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // fakeBank takes a millisecond for each transaction, and runs its function twice.
@@ -45,7 +45,7 @@ func (b *fakeBank) update(_ context.Context, first, second string, fn change) er
 
 func TestRoundCountsTransfersAndConflictsAndNoticesLostMoney(t *testing.T) {
 	for _, forgetsPayee := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
+		vtime.Test(t, func(t *testing.T) {
 			s := &system{"fake", &testbed.Cluster{}, &fakeBank{forgetsPayee: forgetsPayee, values: map[string]string{}}}
 			if err := s.openAccounts(t.Context()); err != nil {
 				t.Fatal(err)

@@ -27,8 +27,9 @@ type caller interface {
 	close()
 }
 
-// classifyError decides what an error reply says of its command. A read that was not answered counts
-// as not applied. A rollback counts as the error of its command, which is what the SDK reports.
+// classifyError decides what an error reply says of its command. A read that was not answered
+// counts as not applied. A rollback counts as the error of its command, which is what the SDK
+// reports.
 func classifyError(text string) answer {
 	switch harness.FirstWord(text) {
 	case "ROLLBACK":

@@ -61,9 +61,9 @@ func (f *Traffic) startEvents(ctx context.Context, rng *rand.Rand) story {
 	return e
 }
 
-// writeEvent runs eventScript, alone or in a transaction. A rollback or a preview counts as a refused
-// write, whatever its client is told, so nobody may hear of it. The read lets Transact run the script
-// in a preview first.
+// writeEvent runs eventScript, alone or in a transaction. A rollback or a preview counts as a
+// refused write, whatever its client is told, so nobody may hear of it. The read lets Transact run
+// the script in a preview first.
 func writeEvent(a *actor) answer {
 	write, read := []string{"EVAL", eventScript, "1", "event/number", a.unique}, []string{"GET", "event/number"}
 	_, isSDK := a.caller.(sdkCaller)

@@ -116,8 +116,8 @@ func (s *transfers) note(t *transfer, multi string, got answer) {
 	}
 }
 
-// transact runs a transfer with Transact. Only the first run of its function may check what it reads,
-// because a run with so many reads seldom commits in a busy bank.
+// transact runs a transfer with Transact. Only the first run of its function may check what it
+// reads, because a run with so many reads seldom commits in a busy bank.
 func (s *transfers) transact(sdk sdkCaller, t *transfer, rng *rand.Rand) answer {
 	ctx, cancel := context.WithTimeout(context.Background(), harness.OpTimeout)
 	defer cancel()

@@ -12,9 +12,9 @@ import (
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
-// Connection says which replies one connection must get to WATCH, UNWATCH, each kind of MULTI, EXEC,
-// DISCARD, SELECT, RESET and AUTH, and to GET, SET, INCR and DEL between them. It takes any other
-// command for unknown. It shares no code with the product.
+// Connection says which replies one connection must get to WATCH, UNWATCH, each kind of MULTI,
+// EXEC, DISCARD, SELECT, RESET and AUTH, and to GET, SET, INCR and DEL between them. It takes any
+// other command for unknown. It shares no code with the product.
 type Connection struct {
 	values  map[place]string
 	db      string

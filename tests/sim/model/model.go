@@ -161,7 +161,7 @@ func (m *Model) apply(s *Step) (err error) {
 	}
 	if want, fails := m.firstFailure(s); fails {
 		if s.Outcome == Answered && s.Reply != want {
-			return fmt.Errorf("%v got %.200s, and not %s", s, show(s.Reply), want)
+			return fmt.Errorf("%v got %.200s, and not %s", s, show(s.Reply), show(want))
 		}
 		return nil
 	}

@@ -58,8 +58,8 @@ func byChance(args []string) bool {
 // Exact reports whether a command has only one right reply, so that a script may wrap it.
 func Exact(args []string) bool { return !byChance(args) && loose[grammar.Row(args).Name] == nil }
 
-// Undoable reports whether a command may stand in a step that is taken back: a preview takes it, and
-// its effect does not depend on chance.
+// Undoable reports whether a command may stand in a step that is taken back: a preview takes it,
+// and its effect does not depend on chance.
 func Undoable(args []string) bool {
 	return !byChance(args) && command.TxPreview.Refuses(grammar.Row(args)) == nil
 }

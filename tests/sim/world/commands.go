@@ -140,8 +140,8 @@ func (c *commander) draw() (steps []*model.Step) {
 	return steps
 }
 
-// drawUndoable returns a transaction that begins with this command and may be taken back, and a read
-// of what it has left.
+// drawUndoable returns a transaction that begins with this command and may be taken back, and a
+// read of what it has left.
 func (c *commander) drawUndoable(first []string) []*model.Step {
 	s := &model.Step{Commands: [][]string{first}, Multi: pick(model.Atomic, model.Atomic, model.Preview)}
 	for more := rand.IntN(4); more > 0; more-- {
