@@ -19,7 +19,8 @@ var edits = []edit{
 	after("runtime/rand.go", "func rand() uint64 {", " if getg().bubble != nil { return simRand() };"),
 	{"runtime/select.go", "cheaprandn(uint32(norder + 1))", "uint32(simRand() % uint64(norder+1))"},
 	{"runtime/time.go", "t.rand = cheaprand()", "t.rand = uint32(simNext())"},
-	{"os/exec.go", "return syscall.Getpid()", "return 1"}, // a node writes its pid to the disk
+	{"os/exec.go", "return syscall.Getpid()", "return 1"},   // a node writes its pid to the disk
+	{"os/sys.go", "return hostname()", `return "sim", nil`}, // and its host, as the holder of a lock does
 
 	// Addresses differ from run to run, so they must not decide the order of a map.
 	{"internal/runtime/maps/*.go", "typ.Hasher(", "simHash(typ, "},
