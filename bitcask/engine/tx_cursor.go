@@ -62,7 +62,7 @@ func (c *Cursor) Next() bool {
 	case atKey:
 		return c.move(append(c.key, 0), false)
 	case afterLast:
-		return false
+		return c.stay()
 	}
 	return c.First()
 }
@@ -73,7 +73,7 @@ func (c *Cursor) Prev() bool {
 	case atKey:
 		return c.move(c.key, true)
 	case beforeFirst:
-		return false
+		return c.stay()
 	}
 	return c.Last()
 }
@@ -133,9 +133,7 @@ func (c *Cursor) move(bound []byte, back bool) bool {
 	tx := c.tx
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
-	if tx.done {
-		panic(ErrTxDone) // false would pass for the end of the keys
-	}
+	tx.mustBeOpenLocked()
 	if back != c.back {
 		c.dropPage(back)
 	}
@@ -153,8 +151,26 @@ func (c *Cursor) move(bound []byte, back bool) bool {
 	return found
 }
 
+// stay is a move beyond an end that the cursor has passed already.
+func (c *Cursor) stay() (found bool) {
+	c.tx.mu.Lock()
+	defer c.tx.mu.Unlock()
+	c.tx.mustBeOpenLocked()
+	return false
+}
+
+// mustBeOpenLocked panics after the transaction, because false would pass for the end of the keys.
+func (tx *Tx) mustBeOpenLocked() {
+	if tx.done {
+		panic(ErrTxDone)
+	}
+}
+
 // findLocked passes candidates until the transaction has one. It begins at the bound in c.key.
 func (c *Cursor) findLocked() (found bool, err error) {
+	if c.tx.store.visible.published.Load().segments == nil {
+		return false, ErrClosed
+	}
 	for {
 		if c.next == len(c.page.keys) && c.page.more {
 			if err := c.refillLocked(); err != nil {

@@ -321,25 +321,32 @@ func TestFailedReadInALoopFailsTheTransaction(t *testing.T) {
 	}
 }
 
-func TestLoopOfAClosedStoreOrAnEndedTransactionDoesNotPassForEmpty(t *testing.T) {
+func TestCursorOfAClosedStoreOrAnEndedTransactionDoesNotPassForEmpty(t *testing.T) {
 	s := openForTx(t)
-	putAll(t, s, "a", "1")
-	var kept *Tx
+	putAll(t, s, "a", "1", "b", "2")
+	var c *Cursor
 	err := s.View(func(tx *Tx) error {
-		kept = tx
+		c = tx.Cursor()
+		c.First()
 		must(t, s.Close())
-		collectPairs(tx.Descend(nil, nil))
+		if c.Next() {
+			t.Error("the cursor moves in a closed store")
+		}
 		return nil
 	})
 	if !errors.Is(err, ErrClosed) {
 		t.Errorf("View returned %v", err)
 	}
-	defer func() {
-		if reason, _ := recover().(error); !errors.Is(reason, ErrTxDone) {
-			t.Errorf("a loop after the end panics with %v", reason)
-		}
-	}()
-	collectPairs(kept.Ascend(nil, nil))
+	for i, late := range []func(){func() { c.Next() }, func() { c.Prev() }, func() { collectPairs(c.tx.Ascend(nil, nil)) }} {
+		func() {
+			defer func() {
+				if reason, _ := recover().(error); !errors.Is(reason, ErrTxDone) {
+					t.Errorf("call %d after the end panics with %v", i, reason)
+				}
+			}()
+			late()
+		}()
+	}
 }
 
 func TestKeysAreSortedOnlyForAProgramThatIterates(t *testing.T) {
