@@ -8,6 +8,7 @@ package command
 // one state. For that, it is enough that a missing key is missing again; EXEC asks for more.
 
 import (
+	"bytes"
 	"math"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
@@ -125,7 +126,8 @@ func (r *recorder) Count(keys [][]byte) (int, error) {
 func (r *recorder) record(keys ...[]byte) {
 	for _, key := range keys {
 		_, _, ofClient := keyspace.SplitDatabase(key)
-		if (ofClient || keyspace.IsFieldTimer(key)) && !r.seen[string(key)] {
+		shapesReply := ofClient || keyspace.IsFieldTimer(key) || bytes.Equal(key, keyspace.Libraries)
+		if shapesReply && !r.seen[string(key)] {
 			name := string(key)
 			r.seen[name] = true
 			r.keys = append(r.keys, name)

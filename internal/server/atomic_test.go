@@ -92,13 +92,14 @@ func TestPreviewWatchesWhatItHasRead(t *testing.T) {
 		{"INCR absent", "SET absent 1"},
 		{"SORT_RO list BY nosort GET *", "SET k other"},
 		{`EVAL_RO "return redis.call('get', 'k')" 0`, "SET k other"},
+		{"FCALL_RO absent 0", `FUNCTION LOAD REPLACE "#!lua name=l\nredis.register_function('f', function() end)"`},
 		{"SELECT 1; GET k", "SELECT 1; SET k other; SELECT 0"},
 	}
 	withHolding(t, func(h *holding) {
 		for _, m := range h.roles()[:2] {
 			c, other := h.call(m), h.call(h.roles()[2])
 			for _, test := range cases {
-				other.want("FLUSHALL; RPUSH list k; SET k same", "OK")
+				other.want("FLUSHALL; FUNCTION FLUSH; RPUSH list k; SET k same", "OK")
 				c.ask("MULTI PREVIEW; " + test.read + "; EXEC")
 				other.want("SET unrelated 1", "OK")
 				c.want("MULTI PREVIEW; GET unrelated; EXEC", "[1]")
