@@ -203,6 +203,23 @@ func TestWrongPasswordIsFinal(t *testing.T) {
 	}
 }
 
+// Nodes slow down after some failed logins. The dials then overlap, and never all end at once.
+func TestWrongPasswordAtSlowNodesIsNoOutage(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		nodes := newBubble(t, 3)
+		for _, f := range nodes {
+			f.hello = late(5*stagger, "-WRONGPASS invalid username-password pair or user is disabled.\r\n")
+		}
+		c := newClient(t, nodes, func(o *Options) { o.Password, o.DialTimeout = "wrong", time.Second })
+		for range 3 {
+			_, err := c.Get(t.Context(), "k")
+			if answer, ok := errors.AsType[*ServerError](err); !ok || answer.Code() != "WRONGPASS" {
+				t.Fatalf("got %v", err)
+			}
+		}
+	})
+}
+
 // A node that is cut off does not learn of a new password. The others know it.
 func TestNodeWithoutTheNewPasswordIsPassedBy(t *testing.T) {
 	nodes := newCluster(t, 3)

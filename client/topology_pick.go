@@ -185,6 +185,9 @@ func (t *topology) dialLocked(l lane, begin, now time.Time) error {
 	if t.dials > 0 && now.Sub(t.dialed) < stagger {
 		return nil
 	}
+	if err := t.rejectionLocked(); err != nil && t.failedAt.After(begin) {
+		return err
+	}
 	var best *node
 	better := func(n *node) bool {
 		switch {
@@ -218,6 +221,21 @@ func (t *topology) dialLocked(l lane, begin, now time.Time) error {
 	}
 	t.connectLocked(best, l)
 	return nil
+}
+
+// rejectionLocked returns the error of a rejected login, if no node is left that might accept it.
+// Dials may still be under way: nodes answer slowly after failed logins, so these overlap.
+func (t *topology) rejectionLocked() error {
+	for _, n := range t.nodes {
+		if n.failure == nil {
+			return nil
+		}
+	}
+	err := t.failureLocked()
+	if _, login := errors.AsType[loginError](err); !login {
+		return nil
+	}
+	return err
 }
 
 // failureLocked returns why there is no connection. If a node belongs to another cluster, that is
