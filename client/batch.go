@@ -37,6 +37,7 @@ func (b *Batch) Do(args ...any) { b.add(parse(args)) }
 func (b *Batch) add(r request, err error) {
 	b.check(err)
 	if b.err == nil {
+		r.identity = new(byte)
 		b.requests = append(b.requests, r)
 	}
 }

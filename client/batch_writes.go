@@ -90,7 +90,7 @@ func (b *Batch) DeleteIfEquals(key string, expected []byte) {
 // DeleteIfRevision adds [Client.DeleteIfRevision]; its result is read with Int: 0 if the key was
 // written.
 func (b *Batch) DeleteIfRevision(key string, revision int64) {
-	b.add(newRequest("DELEX", key, "IFREV", number(revision)), nil)
+	b.add(newRequest("DELEX", key, "IFREV", number(revision)), checkRevision(revision))
 }
 
 // Rename adds [Client.Rename]; its result is read with OK. A missing key is a *ServerError.

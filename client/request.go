@@ -24,6 +24,7 @@ type request struct {
 	delivered  bool   // Its last try was a pop whose job the client must confirm.
 	confirms   bool   // It confirms or renews a job.
 	renewal    renewal.Kind
+	identity   *byte // It differs for each request that is added to a Batch; see ownWrites.learn.
 	kind
 }
 

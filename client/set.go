@@ -17,6 +17,7 @@ type setCommand struct {
 	condition    []string // the arguments of SET for the condition
 	lease        string
 	retryUnknown bool
+	err          error // of an invalid option
 }
 
 type setOption func(*setCommand)
@@ -46,7 +47,21 @@ func IfNotEquals(value []byte) SetOption { return condition("IFNE", string(value
 
 // IfRevision sets the key only if nobody has written it since GetRevision returned this revision. A
 // key that does not exist has the revision 0.
-func IfRevision(revision int64) SetOption { return condition("IFREV", number(revision)) }
+func IfRevision(revision int64) SetOption {
+	return setOption(func(s *setCommand) {
+		condition("IFREV", number(revision)).applySet(s)
+		s.err = checkRevision(revision)
+	})
+}
+
+var errNoRevision = errors.New("client: a revision is never negative; a key that its transaction has written has none yet, and needs no condition")
+
+func checkRevision(revision int64) error {
+	if revision < 0 {
+		return errNoRevision
+	}
+	return nil
+}
 
 func condition(words ...string) SetOption {
 	return setOption(func(s *setCommand) { s.conditions, s.condition = s.conditions+1, words })
@@ -61,6 +76,9 @@ func newSet(key string, value []byte, opts []SetOption) (request, error) {
 	var s setCommand
 	for _, o := range opts {
 		o.applySet(&s)
+	}
+	if s.err != nil {
+		return request{}, s.err
 	}
 	if s.conditions > 1 {
 		return request{}, errors.New("client: only one condition can be given")

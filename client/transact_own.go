@@ -8,7 +8,8 @@ import "slices"
 
 // ownWrites finds the commands of a Batch by their keys.
 type ownWrites struct {
-	known int // It has looked at so many commands.
+	known int   // It has looked at so many commands.
+	last  *byte // It is the identity of the last of them.
 	// barrier is the number of commands up to the last write whose keys are unknown, or depend on
 	// each other as in RENAME. Any of these commands may matter to any key.
 	barrier int
@@ -41,11 +42,13 @@ func (w *ownWrites) before(r *request, commands []request) (writes []request) {
 
 // learn looks at the commands that were added since its last call.
 func (w *ownWrites) learn(commands []request) {
-	if w.known > len(commands) { // the caller has emptied the Batch
+	setBack := w.known > len(commands) || (w.known > 0 && commands[w.known-1].identity != w.last)
+	if setBack { // the caller has emptied the Batch, or replaced it with an earlier copy
 		*w = ownWrites{}
 	}
 	for ; w.known < len(commands); w.known++ {
 		c := &commands[w.known]
+		w.last = c.identity
 		if !c.writes() {
 			continue
 		}

@@ -45,6 +45,46 @@ func TestTransactionReadsItsOwnWrites(t *testing.T) {
 	}
 }
 
+func TestReadSeesOwnWritesAfterTheBatchIsSetBack(t *testing.T) {
+	_, err := demoClient(t).Transact(t.Context(), func(s *Snapshot, b *Batch) error {
+		b.Set("kept", []byte("1"))
+		for _, earlier := range []Batch{*b, {}} {
+			b.Set("dropped", []byte("1"))
+			_, _ = s.Get("dropped")
+			*b = earlier
+			b.Set("new", []byte("1"))
+			b.Set("newer", []byte("1"))
+			b.Set("newest", []byte("1"))
+			for key, want := range map[string]string{"dropped": "", "new": "1", "newer": "1", "newest": "1"} {
+				if value, err := s.Get(key); string(value) != want {
+					t.Errorf("%s is %q, %v", key, value, err)
+				}
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		t.Error(err)
+	}
+}
+
+func TestConditionOnTheRevisionOfAnOwnWriteIsRefused(t *testing.T) {
+	c := demoClient(t)
+	for _, write := range []func(b *Batch){
+		func(b *Batch) { b.Set("k", nil, IfRevision(-1)) },
+		func(b *Batch) { b.DeleteIfRevision("k", -1) },
+	} {
+		_, err := c.Transact(t.Context(), func(_ *Snapshot, b *Batch) error {
+			b.Set("k", []byte("own"))
+			write(b)
+			return nil
+		})
+		if !errors.Is(err, errNoRevision) {
+			t.Errorf("got %v", err)
+		}
+	}
+}
+
 func TestReadRepeatsOnlyTheWritesToItsKeys(t *testing.T) {
 	var b Batch
 	var own ownWrites

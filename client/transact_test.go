@@ -110,6 +110,41 @@ func TestTransactionIsAppliedByASlowNode(t *testing.T) {
 	})
 }
 
+func TestReadAfterASlowOwnWriteIsAnswered(t *testing.T) {
+	for _, slow := range []struct {
+		write    string
+		takes    time.Duration
+		wantRuns int
+	}{{"EVAL", 2 * time.Second, 1}, {"EVAL", 4 * time.Second, 2}, {"SET", 4 * time.Second, 6}} {
+		vtime.Test(t, func(t *testing.T) {
+			f, queued, runs := newBubble(t, 1)[0], 0, 0
+			f.answer(func(args []string) string {
+				switch args[0] {
+				case "MULTI":
+					queued = 0
+					return "+OK\r\n"
+				case "GET", slow.write:
+					queued++
+					return "+QUEUED\r\n"
+				case "EXEC":
+					return late(slow.takes, fmt.Sprintf("*%d\r\n%s", queued, strings.Repeat(bulk("v"), queued)))
+				}
+				return serve
+			})
+			c := newClient(t, []*fakeNode{f}, func(o *Options) { o.Timeout, o.AttemptTimeout = time.Minute, 3*time.Second })
+			_, err := c.Transact(t.Context(), func(s *Snapshot, b *Batch) error {
+				runs++
+				b.Do(slow.write, "k", "0")
+				_, err := s.Get("k")
+				return err
+			})
+			if err != nil || runs != slow.wantRuns {
+				t.Errorf("%s of %v: %v after %d runs", slow.write, slow.takes, err, runs)
+			}
+		})
+	}
+}
+
 func TestTransactionWithUnknownOutcomeIsSentOnce(t *testing.T) {
 	for name, reply := range map[string]string{"answered UNKNOWN": notKnown, "cut": cut} {
 		t.Run(name, func(t *testing.T) {
