@@ -237,6 +237,9 @@ func TestSameTableAsRedis(t *testing.T) {
 			lines[i] = strings.Split(c.next(), "\r\n")
 		}
 		// *1 *10 $n name :arity *flags +flag… :first :last :step
+		if spec.Name == "multi" { // Redis has no modes
+			lines[0][4] = ":-1"
+		}
 		n := 0
 		if _, err := fmt.Sscanf(lines[0][5], "*%d", &n); err != nil {
 			t.Fatal(err)
