@@ -58,11 +58,28 @@ func (pg *keyPage) fillLocked(v *liveData, set *order.Set, pin *Pin, bound []byt
 	if pin != nil {
 		pg.addHistory(pin.history, bound, back, n)
 	}
-	for some := range slices.Chunk(pg.keys, keydir.PrefetchKeys) {
-		v.keys.PrefetchAhead(len(some), func(i int) []byte { return some[i] }, pg.shown.prefetch)
-		for _, key := range some {
-			pg.places = append(pg.places, v.placeLocked(pin, key))
+	pg.lookUpLocked(v, pin)
+}
+
+// lookUpLocked finds the places of the keys. Most are where the keydir says.
+func (pg *keyPage) lookUpLocked(v *liveData, pin *Pin) {
+	var seg *segment // of the last key; neighbors often share it
+	current := pin == nil || pin.keepsOrderLocked()
+	add := func(key []byte, it *keydir.Item) {
+		var place snapshotPlace
+		switch {
+		case it != nil && current && (pin == nil || it.Version <= pin.Index):
+			if seg == nil || seg.ID != it.Segment {
+				seg = v.segments[it.Segment]
+			}
+			place = snapshotPlace{*it, seg}
+		case pin != nil:
+			place = pin.findLocked(key)
 		}
+		pg.places = append(pg.places, place)
+	}
+	for some := range slices.Chunk(pg.keys, keydir.PrefetchKeys) {
+		v.keys.GetAll(some, pg.shown.prefetch, add)
 	}
 }
 
@@ -101,17 +118,6 @@ func inDirection(back bool) func(a, b []byte) int {
 		return func(a, b []byte) int { return bytes.Compare(b, a) }
 	}
 	return bytes.Compare
-}
-
-// placeLocked returns where the value of a key is in a pin, or now if the pin is nil.
-func (v *liveData) placeLocked(pin *Pin, key []byte) snapshotPlace {
-	if pin != nil {
-		return pin.findLocked(key)
-	}
-	if it, ok := v.keys.Get(key); ok {
-		return snapshotPlace{it, v.segments[it.Segment]}
-	}
-	return snapshotPlace{}
 }
 
 // errMoved means that a merge may have moved a value since its page was filled.

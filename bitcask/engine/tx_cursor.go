@@ -95,6 +95,23 @@ func (c *Cursor) Value() ([]byte, error) {
 	return value, nil
 }
 
+// sharedBytes is the longest value that shares an allocation with its key. A caller who keeps the
+// key also keeps that value in memory.
+const sharedBytes = 256
+
+// pair returns copies of the key and its value.
+func (c *Cursor) pair() (key, value []byte, err error) {
+	if n := len(c.key); c.paged && c.stored.ValueLen <= sharedBytes && c.stored.Kind == keyspace.String {
+		both, err := c.valueAfter(c.key)
+		if err != nil {
+			return nil, nil, err
+		}
+		return both[:n:n], both[n:], nil
+	}
+	value, err = c.Value()
+	return c.Key(), value, err
+}
+
 // valueAfter returns a copy of head with the key's value behind it, in one allocation.
 func (c *Cursor) valueAfter(head []byte) ([]byte, error) {
 	tx := c.tx

@@ -35,8 +35,7 @@ func (tx *Tx) loop(from, to []byte, move func(*Cursor) bool) iter.Seq2[[]byte, [
 		c.tx, c.low, c.high, c.records, c.at = tx, from, to, tx.batch.Len(), nowhere
 		tx.mu.Unlock()
 		for move(c) {
-			n := len(c.key)
-			pair, err := c.valueAfter(c.key)
+			key, value, err := c.pair()
 			switch {
 			case errors.Is(err, ErrNotFound): // another goroutine has just deleted the key
 			case err != nil:
@@ -44,7 +43,7 @@ func (tx *Tx) loop(from, to []byte, move func(*Cursor) bool) iter.Seq2[[]byte, [
 				_ = tx.failLocked(err)
 				tx.mu.Unlock()
 				return
-			case !yield(pair[:n:n], pair[n:]):
+			case !yield(key, value):
 				return
 			}
 		}

@@ -94,7 +94,11 @@ func (d *Keydir) Get(key []byte) (it Item, ok bool) { return d.GetAhead(key, nil
 // tells ahead where the record probably is, so that the caller can prefetch it. ahead may be nil,
 // and must not call the Keydir.
 func (d *Keydir) GetAhead(key []byte, ahead func(segment, offset uint32)) (it Item, ok bool) {
-	h := d.hash(key)
+	ok = d.get(d.hash(key), key, ahead, &it)
+	return it, ok
+}
+
+func (d *Keydir) get(h uint64, key []byte, ahead func(segment, offset uint32), it *Item) (found bool) {
 	s := d.shard(h)
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -106,11 +110,12 @@ func (d *Keydir) GetAhead(key []byte, ahead func(segment, offset uint32)) (it It
 	}
 	i, ok := s.find(h, key)
 	if !ok {
-		return it, false
+		return false
 	}
-	s.load(i, &it)
-	d.flushes.markStale(key, &it)
-	return it, true
+	*it = Item{}
+	s.load(i, it)
+	d.flushes.markStale(key, it)
+	return true
 }
 
 // Put stores an item, and returns the one that it replaced, if any.

@@ -31,6 +31,24 @@ func (d *Keydir) PrefetchAhead(n int, key func(i int) []byte, ahead func(segment
 	d.prefetchHashes(hashes[:n], 0, ahead)
 }
 
+// GetAll is PrefetchAhead and then Get for up to PrefetchKeys keys, but hashes each only once. It
+// passes nil to fn for a missing key. The item is valid only during the call.
+func (d *Keydir) GetAll(keys [][]byte, ahead func(segment, offset uint32), fn func(key []byte, it *Item)) {
+	var hashes [PrefetchKeys]uint64
+	for i, key := range keys {
+		hashes[i] = d.hash(key)
+	}
+	d.prefetchHashes(hashes[:len(keys)], 0, ahead)
+	var it Item
+	for i, key := range keys {
+		if found := d.get(hashes[i], key, nil, &it); found {
+			fn(key, &it)
+		} else {
+			fn(key, nil)
+		}
+	}
+}
+
 // PrefetchHashes is Prefetch for keys whose hashes are known. If the caller knows that the keys are
 // long, it passes about how many more bytes than usual they have.
 func (d *Keydir) PrefetchHashes(hashes []uint64, moreBytes int) {
