@@ -265,8 +265,8 @@ func (s *Store) releaseAll() {
 	s.visible.keys.Close()
 }
 
-// Now returns the time against which expiry is checked, in ms since 1970. It is the local clock, but
-// never earlier than the time in any committed entry.
+// Now returns the time against which expiry is checked, in ms since 1970. It is the local clock,
+// but never earlier than the time in any committed entry.
 func (s *Store) Now() int64 { return max(s.opts.Now().UnixMilli(), s.LoggedTime()) }
 
 // LoggedTime returns the latest time in any committed entry, in ms since 1970. It is the same on

@@ -36,8 +36,8 @@ type txWrite struct {
 	from, to int
 	expireAt int64
 	deleted  bool
-	// addedAt is the number of records before the first put since the last delete. If there was such
-	// a delete, the key is recreated.
+	// addedAt is the number of records before the first put since the last delete. If there was
+	// such a delete, the key is recreated.
 	addedAt   int
 	recreated bool
 }

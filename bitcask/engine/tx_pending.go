@@ -7,9 +7,9 @@ import (
 	"github.com/raftcask/raftcask/bitcask/internal/disk"
 )
 
-// The function of an Update runs while earlier entries still wait for their sync. It must not decide
-// by a state without them. So its Tx reads these pending entries, and reads of the store wait until
-// they are visible. No entry is added to them while the function runs.
+// The function of an Update runs while earlier entries still wait for their sync. It must not
+// decide by a state without them. So its Tx reads these pending entries, and reads of the store
+// wait until they are visible. No entry is added to them while the function runs.
 
 // maxPendingRecords limits what each read of an Update has to search.
 const maxPendingRecords = 1024

@@ -18,8 +18,8 @@ var ErrUnordered = errors.New("bitcask: the keys are not in order")
 
 // orders has the keys in the order of their bytes, and in the order of their expiry. Both are made
 // from the keydir, so nothing about them is on disk. Commits change them while visible is locked.
-// Until they are complete, the sorter adds to them while visible is read-locked, and no other reader
-// looks at them.
+// Until they are complete, the sorter adds to them while visible is read-locked, and no other
+// reader looks at them.
 type orders struct {
 	keys     order.Set
 	queues   order.Set   // the keys of lists, sorted sets and streams once more; see WalkQueues
