@@ -35,7 +35,7 @@ var (
 // lasting has the places that need not be empty, with the reason.
 var lasting = map[string]string{
 	"pubsub.census.askers":       "the other nodes, which keep this node's counts of subscribers",
-	"bitcask.committer.pending":  "Raft's own entries wait there for the next write",
+	"engine.committer.pending":   "Raft's own entries wait there for the next write",
 	"disk.mapping.waits":         "a score of the latest reads",
 	"fsm.holds.held":             "a hold that has ended stays until the log is next cut",
 	"redeliver.returns.jobs":     "a count of the jobs that have returned in the last day",
