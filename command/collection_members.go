@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/raftcask/raftcask/command/glob"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/sys/glob"
 )
 
 // typed sets the group and the feature level of the rows of one type.

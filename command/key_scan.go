@@ -9,8 +9,8 @@ import (
 	"math/rand/v2"
 	"strconv"
 
-	"github.com/raftcask/raftcask/command/glob"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/sys/glob"
 	"github.com/raftcask/raftcask/internal/sys/threshold"
 )
 

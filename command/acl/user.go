@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/glob"
+	"github.com/raftcask/raftcask/internal/sys/glob"
 )
 
 // User is one user. Several goroutines may use the exported methods at the same time.

@@ -12,7 +12,7 @@ import (
 	"sync"
 
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/glob"
+	"github.com/raftcask/raftcask/internal/sys/glob"
 )
 
 var syntaxError = command.Err("ERR syntax error")

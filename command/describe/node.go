@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/glob"
+	"github.com/raftcask/raftcask/internal/sys/glob"
 )
 
 // Param is one setting that CONFIG GET shows, or one line of INFO.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/raftcask/raftcask/command/glob"
+	"github.com/raftcask/raftcask/internal/sys/glob"
 )
 
 // sentinelChannels are those of Redis Sentinel.

@@ -9,7 +9,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/raftcask/raftcask/command/glob"
+	"github.com/raftcask/raftcask/internal/sys/glob"
 )
 
 // arrival is a subscription that has not begun yet.

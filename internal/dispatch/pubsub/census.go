@@ -21,8 +21,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/raftcask/raftcask/command/glob"
 	"github.com/raftcask/raftcask/internal/data/note"
+	"github.com/raftcask/raftcask/internal/sys/glob"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 

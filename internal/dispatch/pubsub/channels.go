@@ -8,8 +8,8 @@ import (
 	"strconv"
 
 	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/glob"
 	"github.com/raftcask/raftcask/internal/data/note"
+	"github.com/raftcask/raftcask/internal/sys/glob"
 )
 
 const (

@@ -13,12 +13,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/raftcask/raftcask/command/glob"
 	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/note"
 	"github.com/raftcask/raftcask/internal/rig/seedtest"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
+	"github.com/raftcask/raftcask/internal/sys/glob"
 )
 
 // fakeFeed is a log whose entries a test writes. Next sees them only after flow.

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"unicode"
 
-	"github.com/raftcask/raftcask/command/glob"
 	"github.com/raftcask/raftcask/internal/data/joblib"
+	"github.com/raftcask/raftcask/internal/sys/glob"
 )
 
 // The limits of --redeliver and --at-most-once. Each pop is matched against all patterns.
