@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/client/internal/demo"
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 func TestBatchKeepsOrderAndOutcomes(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/rig/seedtest"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 )

@@ -11,7 +11,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clock"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 // sleepyCluster runs on one computer, which can be suspended. No time passes for the processes

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 

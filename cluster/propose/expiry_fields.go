@@ -4,7 +4,7 @@ package propose
 // removed, be it by the sweep or by a command that has looked the timer up.
 
 import (
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/threshold"
 )

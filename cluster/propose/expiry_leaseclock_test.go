@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/engine"
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
 	"github.com/raftcask/raftcask/internal/rig/vtime"

@@ -19,7 +19,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/leaseclock"
 	"github.com/raftcask/raftcask/internal/data/txenv"

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/engine"
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/rig/seedtest"
 	"github.com/raftcask/raftcask/internal/rig/vtime"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/engine"
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 // TestWatchNoticesEveryWrite lets something happen between a WATCH and its EXEC.

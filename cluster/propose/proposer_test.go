@@ -16,7 +16,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/rig/seedtest"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/wait"

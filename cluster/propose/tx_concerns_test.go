@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/engine"
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/sys/headroom"
 )
 

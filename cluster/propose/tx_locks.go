@@ -9,7 +9,7 @@ package propose
 import (
 	"bytes"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 

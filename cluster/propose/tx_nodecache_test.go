@@ -12,9 +12,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
-	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/commandtest"
-	"github.com/raftcask/raftcask/command/eval"
+	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/commandtest"
+	"github.com/raftcask/raftcask/internal/command/eval"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/tree"
 	"github.com/raftcask/raftcask/internal/rig/seedtest"

@@ -5,7 +5,7 @@ package propose
 
 import (
 	"github.com/raftcask/raftcask/bitcask/engine"
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 // Scan calls fn for some live keys, starting at cursor. count is their approximate number. Scan

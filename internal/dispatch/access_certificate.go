@@ -1,8 +1,8 @@
 package dispatch
 
 import (
-	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/acl"
 )
 
 // LoginCertified makes the client act for the user that its verified certificate names. If there is

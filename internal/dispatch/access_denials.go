@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/acl"
 )
 
 // denials is the content of ACL LOG: the latest commands and logins that this node has refused,

@@ -7,8 +7,8 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/acl"
 )
 
 // stillChecked reports whether the login under which a request was admitted still holds. checked are

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/eval"
+	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/eval"
 )
 
 // runAll returns the first word of each reply to a batch.

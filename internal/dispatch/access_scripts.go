@@ -3,7 +3,7 @@ package dispatch
 import (
 	"time"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 // The commands of a script do not pass a Client, because the script runs on the leader. The

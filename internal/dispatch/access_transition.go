@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/sys/transition"
 	"github.com/raftcask/raftcask/internal/sys/vitals"
 )

@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/rig/vtime"

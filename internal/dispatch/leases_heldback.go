@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 

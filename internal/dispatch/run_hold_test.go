@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/refusal"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/delivery"
 	"github.com/raftcask/raftcask/internal/data/downgrade"
 	"github.com/raftcask/raftcask/internal/data/keyspace"

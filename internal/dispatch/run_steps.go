@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/acl"
 )
 
 // stepKeys is how many keys one step deletes. Other writes wait for that, about 10 ms.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"testing"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 // scripted is a backend that gives the next of its replies to each call.

@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/command/describe"
 	"github.com/raftcask/raftcask/internal/dispatch/setting"
 )
 

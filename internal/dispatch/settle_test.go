@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 // A library sends the whole pipeline again after TRYAGAIN, and gives up after UNKNOWN.

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/describe"
 )
 
 // TestSlowScriptIsShownAsItWasSent: the node adds the user's name and address to a script that it

@@ -3,7 +3,7 @@ package dispatch
 import (
 	"time"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 // Totals count the commands on data since the node started. CONFIG RESETSTAT does not clear them.

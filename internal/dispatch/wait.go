@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/feed"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 // FuzzRightsCoverWhatIsWatched: the ACL finds the keys of CHANGES by its row, and the watch by its

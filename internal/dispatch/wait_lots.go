@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 // The leader hears of a push first, and would win every race for a job. No node knows who waits at

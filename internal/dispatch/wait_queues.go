@@ -17,7 +17,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/feed"
 )
 

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/commandtest"
+	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/commandtest"
 	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/wait"

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/sys/wait"

@@ -8,7 +8,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster"
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/etcd"
 	"github.com/raftcask/raftcask/internal/server/history"
 	"github.com/raftcask/raftcask/internal/server/metrics"

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster"
-	"github.com/raftcask/raftcask/command/acl"
-	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/command/acl"
+	"github.com/raftcask/raftcask/internal/command/describe"
 	"github.com/raftcask/raftcask/internal/server/accounts"
 	"github.com/raftcask/raftcask/internal/sys/bytesize"
 	"github.com/raftcask/raftcask/internal/sys/certs"

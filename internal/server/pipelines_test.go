@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 // pipelined has what stands for a command in its pipeline, where arguments that are all 1 would be

@@ -8,8 +8,8 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/transport/resp"
 )

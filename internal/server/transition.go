@@ -5,7 +5,7 @@ import (
 	"net"
 	"net/netip"
 
-	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/server/admin/topology"
 	"github.com/raftcask/raftcask/internal/sys/network"
 	"github.com/raftcask/raftcask/internal/sys/transition"

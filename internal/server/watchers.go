@@ -6,7 +6,7 @@ import (
 	"net"
 	nethttp "net/http"
 
-	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/transport/resp"
 )

@@ -41,7 +41,7 @@ func TestNoWrapperHidesTheEnvironment(t *testing.T) {
 func structsOf(t *testing.T, p pkg) (embeds map[string][]string, unwraps map[string]bool) {
 	embeds, unwraps = map[string][]string{}, map[string]bool{}
 	unwrap := "func() command.Tx"
-	if p.ImportPath == module+"/command" {
+	if p.ImportPath == module+"/internal/command" {
 		unwrap = "func() Tx"
 	}
 	for _, name := range p.GoFiles {

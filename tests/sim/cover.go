@@ -22,7 +22,7 @@ const module = "github.com/raftcask/raftcask/"
 // does not see the files of an overlay, and package goruntime has one.
 func coverFlags() []string {
 	var patterns []string
-	for _, folder := range []string{"bitcask", "client", "cluster", "cmd", "command", "fsm", "internal", "transport"} {
+	for _, folder := range []string{"bitcask", "client", "cluster", "cmd", "fsm", "internal", "transport"} {
 		patterns = append(patterns, module+folder+"/...")
 	}
 	return []string{"-covermode=set", "-coverpkg=" + strings.Join(patterns, ",")}

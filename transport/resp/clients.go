@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 // This file has the commands with which a client sees and controls connections: CLIENT LIST, KILL

@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/acl"
-	"github.com/raftcask/raftcask/command/commandtest"
-	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/acl"
+	"github.com/raftcask/raftcask/internal/command/commandtest"
+	"github.com/raftcask/raftcask/internal/command/describe"
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/rig"
 )

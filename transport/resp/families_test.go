@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/command/eval"
+	"github.com/raftcask/raftcask/internal/command/eval"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 

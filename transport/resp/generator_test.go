@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/describe"
 )
 
 // source makes up commands from their syntax in COMMAND DOCS. Most of them are valid. In the

@@ -12,8 +12,8 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/propose"
-	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/eval"
+	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/eval"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/server/executor"
 	"github.com/raftcask/raftcask/internal/sys/cpulimit"

@@ -10,7 +10,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 // Others are the other nodes of a cluster.

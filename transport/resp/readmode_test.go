@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 // staleFake answers stale reads with STALE and the bound, so that a test can distinguish them from

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"context"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
 )
 

@@ -2,7 +2,7 @@ package resp
 
 // This file has CLIENT REPLY, with which a client turns its replies off.
 
-import "github.com/raftcask/raftcask/command"
+import "github.com/raftcask/raftcask/internal/command"
 
 // replyMode is the argument of CLIENT REPLY.
 type replyMode uint8

@@ -41,7 +41,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/sys/cpulimit"
 	"github.com/raftcask/raftcask/internal/sys/network"

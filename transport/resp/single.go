@@ -5,7 +5,7 @@ package resp
 import (
 	"strings"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 var (

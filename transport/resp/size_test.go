@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 // TestReplyOfManyMissingKeysCountsWithItsMemory: on the wire such a reply has 5 bytes for a key.

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
 )
 

@@ -10,11 +10,11 @@ import (
 	"net"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/acl"
-	"github.com/raftcask/raftcask/command/commandtest"
-	"github.com/raftcask/raftcask/command/describe"
-	"github.com/raftcask/raftcask/command/eval"
+	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/acl"
+	"github.com/raftcask/raftcask/internal/command/commandtest"
+	"github.com/raftcask/raftcask/internal/command/describe"
+	"github.com/raftcask/raftcask/internal/command/eval"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/transport/resp"
 )

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/raftcask/raftcask/bitcask/engine"
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 // Moment is a log entry as inspect and recover show it, so that a person can compare a backup with

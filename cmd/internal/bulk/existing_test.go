@@ -10,8 +10,8 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
-	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/raftcask/raftcask/client"
-	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/command/acl"
 )
 
 // listUsers returns the rules of the cluster's users by their names. It leaves out a default user

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/sys/input"
 )
 

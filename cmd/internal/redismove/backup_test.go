@@ -16,9 +16,9 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
-	redis "github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/acl"
-	"github.com/raftcask/raftcask/command/eval"
+	redis "github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/acl"
+	"github.com/raftcask/raftcask/internal/command/eval"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/transport/resp"
 )

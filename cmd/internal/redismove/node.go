@@ -14,7 +14,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	commands "github.com/raftcask/raftcask/command"
+	commands "github.com/raftcask/raftcask/internal/command"
 )
 
 // node is one server of the source.

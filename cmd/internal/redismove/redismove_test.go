@@ -12,8 +12,8 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
-	redis "github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/commandtest"
+	redis "github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/commandtest"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 )

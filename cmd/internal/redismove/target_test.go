@@ -11,9 +11,9 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
-	redis "github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/acl"
-	"github.com/raftcask/raftcask/command/describe"
+	redis "github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/acl"
+	"github.com/raftcask/raftcask/internal/command/describe"
 	"github.com/raftcask/raftcask/transport/resp"
 )
 

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/client"
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 var outcomes = map[command.Outcome]string{

@@ -79,7 +79,7 @@ func search(t *testing.T, dir, pattern string) (found []string) {
 	return slices.Compact(found)
 }
 
-// number returns the value of a constant, such as "command/acl.maxUsers".
+// number returns the value of a constant, such as "internal/command/acl.maxUsers".
 func number(t *testing.T, name string) int64 {
 	dir, name, _ := strings.Cut(name, ".")
 	n, exact := constant.Int64Val(constant.ToInt(evaluate(t, dir, ast.NewIdent(name))))

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/note"
 	"github.com/raftcask/raftcask/internal/sys/glob"
 )

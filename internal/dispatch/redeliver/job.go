@@ -3,7 +3,7 @@ package redeliver
 import (
 	"time"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/delivery"
 )
 

@@ -1,13 +1,13 @@
 package redeliver
 
 // The Go SDK pops inside ONCE, and confirms each job itself, through any node. The leader's rules are
-// in command/list_delivery_once.go. Nothing that happens to the connection confirms such a job, so a
-// proxy cannot lose it. Its node only renews the delivery while the reply is on its way.
+// in internal/command/list_delivery_once.go. Nothing that happens to the connection confirms such a
+// job, so a proxy cannot lose it. Its node only renews the delivery while the reply is on its way.
 
 import (
 	"time"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/delivery"
 	"github.com/raftcask/raftcask/internal/data/receipt"
 )

@@ -15,7 +15,7 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/joblib"
 )
 

@@ -6,7 +6,7 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/joblib"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )

@@ -9,7 +9,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/delivery"
 	"github.com/raftcask/raftcask/internal/data/joblib"
 )

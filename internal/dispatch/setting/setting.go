@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/describe"
 )
 
 // Number describes an integer from least to most.

@@ -16,7 +16,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/server/executor"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/wait"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/command/acl"
 )
 
 // TestGuessingIsSlowAndLoggingInIsNot: the slow check of a right password runs only once, and only

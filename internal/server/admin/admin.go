@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 
 	"github.com/raftcask/raftcask/cluster"
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/server/accounts"
 	"github.com/raftcask/raftcask/internal/server/admin/backups"

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/snapshotinfo"
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/server/admin/backups"

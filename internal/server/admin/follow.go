@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/entrylog"
 	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/dispatch"

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/server/admin/doctor"
 	"github.com/raftcask/raftcask/internal/server/admin/timeline"

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/bitcask/engine"
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 

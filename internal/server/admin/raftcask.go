@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster"
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/downgrade"
 	"github.com/raftcask/raftcask/internal/server/executor"
 	"github.com/raftcask/raftcask/internal/server/secrets"

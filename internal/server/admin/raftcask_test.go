@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/cluster"
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 // TestUnknownChangeIsNotCalledRefused: if a removal seems refused, an operator may remove another

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 // readStale answers RAFTCASK READ <max-staleness-ms | ANY> <command> [<argument> ...]: one stale

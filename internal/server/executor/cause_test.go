@@ -8,7 +8,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster"
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
 	"github.com/raftcask/raftcask/internal/data/refusal"
 	"github.com/raftcask/raftcask/internal/rig/vtime"

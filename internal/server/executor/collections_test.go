@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/commandtest"
+	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/commandtest"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 

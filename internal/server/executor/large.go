@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/sys/buffer"
 	"github.com/raftcask/raftcask/internal/sys/headroom"
 	"github.com/raftcask/raftcask/internal/sys/threshold"

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster"
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/sys/headroom"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )

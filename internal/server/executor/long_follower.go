@@ -17,7 +17,7 @@ import (
 	"encoding/binary"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 

@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/raftcask/raftcask/cluster"
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 // Peek evaluates a read on this node's store, however old that is. It asks no other node. Commands

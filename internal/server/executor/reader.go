@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster"
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/txenv"
 	"github.com/raftcask/raftcask/internal/sys/cpulimit"

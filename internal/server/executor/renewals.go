@@ -27,7 +27,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 

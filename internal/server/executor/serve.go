@@ -6,7 +6,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/sys/buffer"
 	"github.com/raftcask/raftcask/transport"
 )

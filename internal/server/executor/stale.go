@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster"
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 // Node is what the executor needs of a *cluster.Node.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster"
-	"github.com/raftcask/raftcask/command/acl"
+	"github.com/raftcask/raftcask/internal/command/acl"
 )
 
 // fakeFreshness is a node whose data has an age. Freshen makes the data fresh or fails.

@@ -5,7 +5,7 @@ package console
 import (
 	"slices"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/joblib"
 )
 

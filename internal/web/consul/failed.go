@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/web"
 )
 

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/web"
 )
 

@@ -62,7 +62,7 @@ var clientChanges = []change{
 	}},
 	// FLUSHALL deletes the users too, and with them all passwords.
 	{"flushall-deletes-users", "tests/integration TestUsersCountOnAllNodes", `after a restart`, edits{
-		{"command/key.go", `kept[i] = value`, `if string(key) != string(UsersKey) {
+		{"internal/command/key.go", `kept[i] = value`, `if string(key) != string(UsersKey) {
 			kept[i] = value
 		}`},
 	}},

@@ -3,8 +3,8 @@ package main
 // The keys of etcd's API.
 var etcdChanges = []change{
 	// A user with all rights on Redis's keys reads a cluster's secrets.
-	{"etcd-in-all-commands", "command/acl TestRightsOnRedisGiveNoneOnEtcd", `app with \+@all ~\* may run ETCD GET key: true`, edits{
-		{"command/acl/rules.go", `spec.Is(command.Explicit) &&`, `false &&`},
+	{"etcd-in-all-commands", "internal/command/acl TestRightsOnRedisGiveNoneOnEtcd", `app with \+@all ~\* may run ETCD GET key: true`, edits{
+		{"internal/command/acl/rules.go", `spec.Is(command.Explicit) &&`, `false &&`},
 	}},
 	// A read fails or misses a key, because the sweep has deleted the version that it needs.
 	{"etcd-read-beside-sweep", "internal/data/mvcc TestReadBesideTheSweepMissesNoKey", `at revision`, edits{

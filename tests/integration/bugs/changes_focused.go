@@ -41,7 +41,7 @@ var focusedChanges = []change{
 	}},
 	// A blocking command of a client with NOLOOP calls itself until the node ends.
 	{"noloop-waiter-recurses", simulation, `no panic`, edits{
-		{"command/call_writer.go", `inner.writer = 0`, `inner = c.WrittenBy(0)`},
+		{"internal/command/call_writer.go", `inner.writer = 0`, `inner = c.WrittenBy(0)`},
 	}},
 	// A job counts as delivered once its reply is rendered, so a broken connection loses it.
 	{"delivery-confirmed-unsent", simulation, `job arrives`, edits{
@@ -58,14 +58,14 @@ var focusedChanges = []change{
 	}},
 	// The renewal of a delivery stays for ever.
 	{"delivery-keeps-renewal", simulation, `delivery ends`, edits{
-		{"command/list_delivery.go", `must(tx.Delete(id.RenewalKey()))`, ``},
+		{"internal/command/list_delivery.go", `must(tx.Delete(id.RenewalKey()))`, ``},
 	}},
 	// RQ 2 with one queue loses a job whose reply is lost.
 	{"rq-move-is-no-pop", simulation, `job arrives`, edits{
-		{"command/list.go", `if joblib.IsRQMove(source, destination) {`, `if joblib.IsRQMove(source, source) {`},
+		{"internal/command/list.go", `if joblib.IsRQMove(source, destination) {`, `if joblib.IsRQMove(source, source) {`},
 	}},
 	// RQ marks a job as failed that has returned and finished.
 	{"rq-keeps-its-traces", simulation, `delivery ends`, edits{
-		{"command/list_delivery_return.go", `removeRQTraces(tx, record.List, element)`, `_ = element`},
+		{"internal/command/list_delivery_return.go", `removeRQTraces(tx, record.List, element)`, `_ = element`},
 	}},
 }

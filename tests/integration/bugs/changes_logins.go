@@ -28,6 +28,6 @@ var loginChanges = []change{
 	}},
 	// etcd's "auth enable" leaves the user default open.
 	{"auth-enable-leaves-default-open", "internal/server TestEtcdsAuthEnableShutsTheRedisPortToo", `the password must be "old"`, edits{
-		{"command/acl/acl.go", `u.guardDefault()`, ``},
+		{"internal/command/acl/acl.go", `u.guardDefault()`, ``},
 	}},
 }

@@ -48,7 +48,7 @@ var longChanges = []change{
 	}},
 	// The next leader ends the leases that the last one has spared.
 	{"next-leader-ends-spared-leases", "cluster/propose TestRenewalThatALongCommandHoldsOutlastsTheLeader", `sent in time got`, edits{
-		{"command/lease_clock.go", `deadline = max(deadline, c.Spared)`, ``},
+		{"internal/command/lease_clock.go", `deadline = max(deadline, c.Spared)`, ``},
 	}},
 	// KEYS hides an expired key that the long command then keeps.
 	{"kept-key-vanishes-for-a-while", "cluster/propose TestKeyThatALongCommandKeepsNeverVanishes", `KEYS misses a key`, edits{
@@ -80,7 +80,7 @@ var longChanges = []change{
 	}},
 	// Renewals wait like other writes: for slow scripts, and for CLIENT PAUSE.
 	{"renewal-is-an-ordinary-write", "internal/server TestOtherCommandsCostTheSDKNoLock", `job: lock: `, edits{
-		{"command/lease_renewal.go", `return len(calls) > 0`, `return false`},
+		{"internal/command/lease_renewal.go", `return len(calls) > 0`, `return false`},
 	}},
 	// The receipt of a forwarded write ends before a long election does.
 	{"receipts-end-before-the-election", "internal/server/executor TestForwardedWriteGetsItsOutcomeAfterALongElection", `got TRYAGAIN`, edits{

@@ -8,7 +8,7 @@ var popChanges = []change{
 	}},
 	// A pop from a sorted set leaves no record.
 	{"sorted-pops-are-lost", "internal/server TestPopWhoseReplyIsLostLosesNoElement", `ZPOPMIN @" has left`, edits{
-		{"command/list_delivery.go", `inPoll || levelOf(tx)`, `true || inPoll || levelOf(tx)`},
+		{"internal/command/list_delivery.go", `inPoll || levelOf(tx)`, `true || inPoll || levelOf(tx)`},
 	}},
 	// A token returns although its holder has given it back to the next leader.
 	{"pool-gains-tokens", "internal/server TestPoolNeitherGainsNorLosesATokenWhileNodesAreKilled", `the pool has`, edits{
@@ -16,7 +16,7 @@ var popChanges = []change{
 	}},
 	// A push leaves its token in the record.
 	{"push-ends-no-delivery", "internal/server TestPoolNeitherGainsNorLosesATokenWhileNodesAreKilled", `the pool has`, edits{
-		{"command/list_delivery_tokens.go", `if tokens == nil {`, `if true {`},
+		{"internal/command/list_delivery_tokens.go", `if tokens == nil {`, `if true {`},
 	}},
 	// A token stays unconfirmed as long as a job, and returns after a reset.
 	{"token-is-treated-as-a-job", "internal/server TestTokenThatItsClientHasDoesNotReturn", `pool in database 0 has`, edits{

@@ -36,7 +36,7 @@ var readChanges = []change{
 	}},
 	// KEYS walks the keys while they change.
 	{"keys-without-a-snapshot", "internal/server TestKeysShowsARenamedKeyUnderOneName", `KEYS .*job: `, edits{
-		{"command/key_scan.go", `if keys == nil {`, `if keys == nil || tx != nil {`},
+		{"internal/command/key_scan.go", `if keys == nil {`, `if keys == nil || tx != nil {`},
 	}},
 	// MGET reads one key after the other, and may show half of an MSET.
 	{"half-an-mset", simulation, `explains every answer|keys of one lease differ`, edits{

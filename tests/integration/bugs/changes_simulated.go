@@ -25,7 +25,7 @@ var checkerChanges = []change{
 	}},
 	// An outage counts against a lease that was renewed.
 	{"renewal-deadline-ignored", simulation, `hidden lease`, edits{
-		{"command/lease_clock.go", `deadline = max(deadline, renewedUntil(tx, id))`, ``},
+		{"internal/command/lease_clock.go", `deadline = max(deadline, renewedUntil(tx, id))`, ``},
 	}},
 	// A watch that goes on misses its first revision.
 	{"watch-skips-first", simulation, `watch`, edits{
@@ -47,7 +47,7 @@ var checkerChanges = []change{
 	// A field expires by the clock of the node that reads it, and can come back under another
 	// leader.
 	{"field-expiry-not-logged", simulation, `stays expired`, edits{
-		{"command/hash_expire.go", `if h.Died() > 0 && (only == nil`, `if false && (only == nil`},
+		{"internal/command/hash_expire.go", `if h.Died() > 0 && (only == nil`, `if false && (only == nil`},
 	}},
 	// A read lease outlasts the promises of the voters.
 	{"read-lease-from-rounds-end", simulation, `promise kept`, edits{

@@ -16,7 +16,7 @@ var sizeChanges = []change{
 	}},
 	// Each election spares all leases again, so a dead holder keeps its lock.
 	{"elections-keep-dead-leases", "cluster/propose TestDeadHoldersLockComesFreeInARestlessCluster", `still taken`, edits{
-		{"command/lease_clock.go", `case !ticks && grace >= time.Second:`, `case ticks && grace >= time.Second:`},
+		{"internal/command/lease_clock.go", `case !ticks && grace >= time.Second:`, `case ticks && grace >= time.Second:`},
 	}},
 	// A write that follows FLUSHDB at once sees the flushed keys.
 	{"pending-flush-is-not-seen", "cluster/propose TestFlushedDatabaseBehavesLikeAnEmptyOne", `in database`, edits{

@@ -3,13 +3,13 @@ package main
 // Streams, and moving from Redis.
 var streamChanges = []change{
 	// XREADGROUP delivers from its first streams although its reply is refused.
-	{"refused-reply-delivers", "command TestTooLongAReplyDeliversNothing", `entries are pending`, edits{
-		{"command/stream_read.go", `if entries := g.deliverNew(&r, &size); len(entries) > 0 {`, `if entries := g.deliverNew(&r, &size); len(entries) > 0 {
+	{"refused-reply-delivers", "internal/command TestTooLongAReplyDeliversNothing", `entries are pending`, edits{
+		{"internal/command/stream_read.go", `if entries := g.deliverNew(&r, &size); len(entries) > 0 {`, `if entries := g.deliverNew(&r, &size); len(entries) > 0 {
 				g.saveIfChanged()`},
 	}},
 	// A claimed entry stays with its old consumer too.
-	{"claim-keeps-old-owner", "command TestGroupsAgreeWithAModel", `step \d+: `, edits{
-		{"command/stream_tree.go", `if p.ownerNumber != 0 {`, `if p.ownerNumber < 0 {`},
+	{"claim-keeps-old-owner", "internal/command TestGroupsAgreeWithAModel", `step \d+: `, edits{
+		{"internal/command/stream_tree.go", `if p.ownerNumber != 0 {`, `if p.ownerNumber < 0 {`},
 	}},
 	// A small payload makes the leader unpack hundreds of megabytes.
 	{"payload-unpacks-freely", "internal/data/rdb TestSmallPayloadAllocatesLittle", `one long string`, edits{

@@ -4,11 +4,11 @@ package main
 var transactionChanges = []change{
 	// The commands before the one that fails are applied.
 	{"rollback-keeps-earlier-commands", "internal/server TestNobodySeesARollbackOrAPreview", `got \[7 new`, edits{
-		{"command/call_multi.go", `if failed || b.refusal != nil {`, `if failed { return t.mode == TxAtomic }; if b.refusal != nil {`},
+		{"internal/command/call_multi.go", `if failed || b.refusal != nil {`, `if failed { return t.mode == TxAtomic }; if b.refusal != nil {`},
 	}},
 	// A preview does not check the keys that were read before, so reads show different states.
 	{"preview-checks-no-key", "client TestTransactionNeverSeesHalfOfAnother", `has seen \["0 1"\]`, edits{
-		{"command/call_multi_preview.go", `t.watched[i].differs(tx.Lookup(t.watched[i].Key))`, `i < 0`},
+		{"internal/command/call_multi_preview.go", `t.watched[i].differs(tx.Lookup(t.watched[i].Key))`, `i < 0`},
 	}},
 	// The same, but only with many watched keys.
 	{"preview-trusts-a-newer-key", "internal/server TestManyPreviewsShowOneState", `got \[new\], want nil`, edits{
@@ -16,7 +16,7 @@ var transactionChanges = []change{
 	}},
 	// The same for a key that a flush has deleted.
 	{"preview-trusts-a-flushed-key", "internal/server TestManyPreviewsShowOneState", `got \[nil\], want nil`, edits{
-		{"command/call_multi_preview.go", `return append(watched, Watched{Key: keyspace.Level, Index: index, Existed: true})`, `return watched`},
+		{"internal/command/call_multi_preview.go", `return append(watched, Watched{Key: keyspace.Level, Index: index, Existed: true})`, `return watched`},
 	}},
 	// A read misses the transaction's own RENAME or script, which names other keys.
 	{"read-misses-an-own-script", "client TestTransactionReadsItsOwnWrites", `, want `, edits{

@@ -42,6 +42,6 @@ var zoneChanges = []change{
 	}},
 	// FLUSHALL deletes the preference.
 	{"flush-drops-the-preference", "tests/integration TestDisasterRecoveryAtASecondSite", `preferred`, edits{
-		{"command/key.go", `range Reserved {`, `range Reserved[:len(Reserved)-1] {`},
+		{"internal/command/key.go", `range Reserved {`, `range Reserved[:len(Reserved)-1] {`},
 	}},
 }

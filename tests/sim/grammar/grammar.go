@@ -16,7 +16,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 // exempt has the commands on data that a Source leaves out, with the reason. The name of a command

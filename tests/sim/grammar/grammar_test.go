@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/commandtest"
-	"github.com/raftcask/raftcask/command/eval"
+	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/commandtest"
+	"github.com/raftcask/raftcask/internal/command/eval"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 

@@ -17,9 +17,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/commandtest"
-	"github.com/raftcask/raftcask/command/eval"
+	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/commandtest"
+	"github.com/raftcask/raftcask/internal/command/eval"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 	"github.com/raftcask/raftcask/tests/sim/grammar"

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 func TestRepliesOfTheProductHaveTheirCauses(t *testing.T) {

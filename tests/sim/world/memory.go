@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster"
-	table "github.com/raftcask/raftcask/command"
+	table "github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
 )
 

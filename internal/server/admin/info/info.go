@@ -15,8 +15,8 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cluster/datadir"
-	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/describe"
 	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch/pubsub"

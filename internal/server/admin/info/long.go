@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/command/describe"
 	"github.com/raftcask/raftcask/internal/server/executor"
 )
 

@@ -3,7 +3,7 @@ package info
 import (
 	"fmt"
 
-	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/command/describe"
 	"github.com/raftcask/raftcask/internal/dispatch/pubsub"
 )
 

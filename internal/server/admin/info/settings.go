@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/command/describe"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch/setting"
 	"github.com/raftcask/raftcask/internal/server/admin/topology"

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/raftcask/raftcask/command"
-	"github.com/raftcask/raftcask/command/describe"
+	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/describe"
 	"github.com/raftcask/raftcask/internal/dispatch"
 )
 

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/sys/buffer"
 )
 

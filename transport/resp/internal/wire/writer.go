@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/raftcask/raftcask/command"
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 const (

@@ -1,0 +1,97 @@
+package eval
+
+// Below feature level 3, all loaded scripts are the value of command.ScriptsKey: for each one its
+// length, as a uvarint, and its source.
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync/atomic"
+
+	"github.com/raftcask/raftcask/internal/command"
+)
+
+// maxPackedBytes and maxPacked limit these scripts, because each new one writes all of them again,
+// and the leader hashes them.
+const (
+	maxPackedBytes = 4 << 20
+	maxPacked      = 10_000
+)
+
+// packedScripts returns the scripts by their SHA1.
+func (e *Engine) packedScripts(tx command.Tx) (sources map[string]string, err error) {
+	return e.packed.read(tx, command.ScriptsKey, parsePacked)
+}
+
+func parsePacked(rest string) (sources map[string]string, err error) {
+	sources = map[string]string{}
+	for rest != "" {
+		n, w := binary.Uvarint([]byte(rest[:min(len(rest), binary.MaxVarintLen64)]))
+		if w <= 0 || n > uint64(len(rest)-w) {
+			return nil, errors.New("the loaded scripts cannot be read")
+		}
+		source := rest[w : w+int(n)]
+		sources[sha1hex(source)] = source
+		rest = rest[w+int(n):]
+	}
+	return sources, nil
+}
+
+// pack adds a script.
+func (e *Engine) pack(tx command.Tx, source string) error {
+	const remedy = "until the cluster has reached feature level 3; SCRIPT FLUSH removes them"
+	sources, err := e.packedScripts(tx)
+	if err != nil {
+		return err
+	}
+	old, _, _, err := tx.Get(command.ScriptsKey)
+	switch {
+	case err != nil:
+		return err
+	case len(sources) >= maxPacked:
+		return fmt.Errorf("%d scripts are loaded, which is the limit %s", len(sources), remedy)
+	case len(old)+len(source) > maxPackedBytes:
+		return fmt.Errorf("the loaded scripts would take more than %d bytes together, which is the limit %s", maxPackedBytes, remedy)
+	}
+	return tx.Put(command.ScriptsKey, slices.Concat(old, binary.AppendUvarint(nil, uint64(len(source))), []byte(source)), 0)
+}
+
+// parsed keeps what the value of one key means, so that it is not parsed for each command. Nobody
+// may modify a T. The zero value is ready for use.
+type parsed[T any] struct {
+	last atomic.Pointer[parsedValue[T]]
+}
+
+type parsedValue[T any] struct {
+	version uint64
+	value   string
+	meaning T
+}
+
+// read returns the zero T if the key is missing.
+func (p *parsed[T]) read(tx command.Tx, key []byte, parse func(value string) (T, error)) (meaning T, err error) {
+	const pending = math.MaxUint64 // the version of all writes that are not applied yet
+	meta, found := tx.Lookup(key)
+	last := p.last.Load()
+	if found && last != nil && last.version == meta.Version && meta.Version != pending {
+		return last.meaning, nil
+	}
+	value, meta, found, err := tx.Get(key)
+	if !found {
+		return meaning, err
+	}
+	next := parsedValue[T]{version: meta.Version}
+	if last != nil && last.value == string(value) {
+		next.value, next.meaning = last.value, last.meaning
+	} else {
+		next.value = string(value)
+		if next.meaning, err = parse(next.value); err != nil {
+			return meaning, err
+		}
+	}
+	p.last.Store(&next)
+	return next.meaning, nil
+}

@@ -1,0 +1,74 @@
+package command
+
+// This file has the commands on HyperLogLogs. These are strings in Redis's format (package hll), so
+// they can move between the two servers.
+
+import (
+	"errors"
+
+	"github.com/raftcask/raftcask/internal/command/internal/hll"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+)
+
+const sketchesLimited = differs("The values are limited to 64 MiB in total.")
+
+var hyperLogLogRows = []*Spec{
+	row("pfadd", -2, Write, growFast, oneKey(appends|logged), "hyperloglog", "2.8.9", "key [element [element ...]]", "Add elements to a HyperLogLog.", runPFAdd, level(keyspace.LevelHyperLogLogs), differs("Each change writes the whole value, at most 12 KiB, to the log.")),
+	row("pfcount", -2, Read, read, allKeys(reads), "hyperloglog", "2.8.9", "key [key ...]", "Estimate the number of different elements in HyperLogLogs.", runPFCount, level(keyspace.LevelHyperLogLogs), "It never writes the count into the value. "+sketchesLimited),
+	row("pfmerge", -2, Write, grow, storesKeys(appends|flagAccess|logged), "hyperloglog", "2.8.9", "destkey [sourcekey [sourcekey ...]]", "Add the elements of HyperLogLogs to another one.", runPFMerge, level(keyspace.LevelHyperLogLogs), sketchesLimited),
+}
+
+// mergeSketch adds a value to s, or ends the command.
+func mergeSketch(s *hll.Sketch, value []byte) {
+	switch err := s.Merge(value); {
+	case errors.Is(err, hll.ErrNotSketch):
+		panic(Err("WRONGTYPE Key is not a valid HyperLogLog string value."))
+	case err != nil:
+		panic(Err("INVALIDOBJ Corrupted HLL object detected"))
+	}
+}
+
+// mergeSketches adds the values of keys to s, as they are at one moment.
+func mergeSketches(tx Tx, s *hll.Sketch, keys [][]byte) {
+	stored, err := fetchAll(tx, keys, maxReplyBytes)
+	if errors.Is(err, ErrTooMuch) {
+		panic(*refuse("the values are longer than %d bytes together", maxReplyBytes))
+	}
+	must(err)
+	for i, value := range stored {
+		if value != nil {
+			mergeSketch(s, value)
+		} else if meta, _ := tx.Lookup(keys[i]); !meta.Kind.IsString() {
+			panic(errWrongType)
+		}
+	}
+}
+
+func runPFAdd(tx Tx, args [][]byte) Reply {
+	var s hll.Sketch
+	value, meta, found := fetch(tx, args[1])
+	if found {
+		mergeSketch(&s, value)
+	}
+	changed := !found
+	for _, element := range args[2:] {
+		changed = s.Add(element) || changed
+	}
+	if !changed {
+		return Int(0)
+	}
+	return putString(tx, "pfadd", args[1], s.Encode(), meta.ExpireAt, Int(1))
+}
+
+func runPFCount(tx Tx, args [][]byte) Reply {
+	var s hll.Sketch
+	mergeSketches(tx, &s, args[1:])
+	return Int(s.Count())
+}
+
+func runPFMerge(tx Tx, args [][]byte) Reply {
+	var s hll.Sketch
+	mergeSketches(tx, &s, args[1:])
+	meta, _ := tx.Lookup(args[1])
+	return putString(tx, "pfadd", args[1], s.Encode(), meta.ExpireAt, OK())
+}

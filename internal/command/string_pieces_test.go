@@ -1,0 +1,174 @@
+package command_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/tree"
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
+)
+
+// scale is observed, and weighs what a command reads and writes.
+type scale struct {
+	*observed
+	bytes int
+	grows bool
+}
+
+func newScale(t *testing.T, level int) *scale {
+	s := &scale{observed: newObserved(t)}
+	if err := s.Put(keyspace.Level, keyspace.FormatLevel(level), 0); err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+func (s *scale) NoteGrowth() { s.grows = true }
+
+func (s *scale) Get(key []byte) ([]byte, command.Meta, bool, error) {
+	value, meta, found, err := s.Memory.Get(key)
+	s.bytes += len(value)
+	return value, meta, found, err
+}
+
+func (s *scale) Put(key, value []byte, expireAt int64) error {
+	s.bytes += len(value)
+	return s.Memory.Put(key, value, expireAt)
+}
+
+func (s *scale) Write(key, value []byte, expireAt int64, kind keyspace.Kind) error {
+	s.bytes += len(value)
+	return s.Memory.Write(key, value, expireAt, kind)
+}
+
+func callOf(args ...string) *command.Call {
+	call := &command.Call{}
+	for _, arg := range args {
+		call.Args = append(call.Args, []byte(arg))
+	}
+	call.Spec, _ = command.Find(call.Args[0])
+	call.Spec, _ = call.Spec.Sub(call.Args)
+	return call
+}
+
+func (s *scale) weigh(args ...string) command.Reply {
+	s.bytes, s.grows, s.events = 0, false, nil
+	return callOf(args...).Run(s, nil)
+}
+
+func (s *scale) inPieces(key string) bool {
+	meta, _ := s.Lookup([]byte(key))
+	return meta.Kind == keyspace.Pieces
+}
+
+// TestStringInPiecesAnswersAsOneRecordDoes sends the same commands to a store below feature level 5,
+// which cuts nothing.
+func TestStringInPiecesAnswersAsOneRecordDoes(t *testing.T) {
+	seed := seedtest.New(t)
+	rng, whole, cut := rand.New(rand.NewPCG(seed, 0)), newScale(t, 4), newScale(t, 5)
+	whole.MaxValueBytes, cut.MaxValueBytes = 100_000, 100_000
+	now := whole.Clock()
+	whole.Clock, cut.Clock = func() time.Time { return now }, func() time.Time { return now }
+	place := func() int {
+		return max(0, []int{rng.IntN(104_000), rng.IntN(40)*tree.PieceBytes + rng.IntN(18) - 9}[rng.IntN(2)])
+	}
+	fill := func(word string) string {
+		switch word {
+		case "K":
+			return string(rune('a' + rng.IntN(3)))
+		case "AT":
+			return fmt.Sprint(place())
+		case "±AT":
+			return fmt.Sprint(place() * (1 - 2*rng.IntN(2)))
+		case "N":
+			return fmt.Sprint(8*place() + rng.IntN(8))
+		case "B":
+			return fmt.Sprint(rng.IntN(2))
+		case "T":
+			return []string{"u1", "u8", "i13", "u63", "i64"}[rng.IntN(5)]
+		case "V":
+			return strings.Repeat([]string{"\x00", "\xff", "ab\x00"}[rng.IntN(3)], []int{0, 1, 9, 2048, 30_000}[rng.IntN(5)])
+		}
+		return word
+	}
+	lines := strings.Split(strings.Repeat("SETBIT K N B;BITFIELD K INCRBY T N 77 GET T N SET T N 1;", 4)+
+		"BITFIELD K SET T N 0 OVERFLOW FAIL INCRBY u2 N 9;BITFIELD_RO K GET T N;GETBIT K N;BITCOUNT K;BITCOUNT K N N BIT;"+
+		"BITPOS K B;BITPOS K B ±AT;BITPOS K B N N BIT;BITOP XOR K K K;APPEND K V;SETRANGE K AT V;GETRANGE K ±AT ±AT;"+
+		"GET K;STRLEN K;MGET K K none;TYPE K;DUMP K;OBJECT ENCODING K;EXPIRE K 900;PERSIST K;GETEX K EX 800;TTL K;"+
+		"SET K V GET;SET K V IFREV 0;GETDEL K;DELEX K IFEQ V;RENAME K K;COPY K K REPLACE;INCR K;LLEN K;PFCOUNT K;"+
+		"SCAN 0 TYPE list;SORT list BY nosort GET *", ";")
+	whole.weigh("RPUSH", "list", "a", "b")
+	cut.weigh("RPUSH", "list", "a", "b")
+	met := 0
+	for range 3000 {
+		args := strings.Fields(lines[rng.IntN(len(lines))])
+		for i := range args {
+			args[i] = fill(args[i])
+		}
+		if cut.inPieces(args[1]) {
+			met++
+		}
+		want, got := whole.weigh(args...), cut.weigh(args...)
+		if !slices.Equal(flat(got), flat(want)) || !slices.Equal(cut.events, whole.events) {
+			t.Fatalf("seed %d: %.30q: got %.100v %v, want %.100v %v", seed, args, got, cut.events, want, whole.events)
+		}
+		if whole.inPieces(args[1]) {
+			t.Fatalf("seed %d: %.30q has cut a string below its feature level", seed, args)
+		}
+	}
+	if problems := cut.Audit(); problems != nil || met < 300 {
+		t.Errorf("seed %d: %d commands have met pieces; %v", seed, met, problems)
+	}
+}
+
+// flat returns the parts of a reply. It is much faster than Reply.String for binary values.
+func flat(r command.Reply) []string {
+	parts := []string{fmt.Sprint(r.Kind(), r.Int(), r.Text()), string(r.Bytes())}
+	for _, elem := range r.Elems() {
+		parts = append(parts, flat(elem)...)
+	}
+	return parts
+}
+
+func TestBitCostsAPieceAndNotTheBitmap(t *testing.T) {
+	s := newScale(t, 5)
+	s.weigh("SET", "b", strings.Repeat("\x55", 2_500_000))
+	for _, line := range []string{"APPEND b x", "SETRANGE b 9 x", "EXPIRE b 900", "GETBIT b 9", "BITFIELD b GET u8 0"} {
+		s.weigh(strings.Fields(line)...)
+		if s.inPieces("b") {
+			t.Fatalf("%s has cut the string", line)
+		}
+	}
+	s.weigh("SETBIT", "b", "0", "1")
+	for line := range strings.Lines(`SETBIT b 10000000 1
+		BITFIELD b INCRBY u8 #2000000 1
+		SETBIT new 19000000 1
+		GETBIT b 9000000
+		BITCOUNT b 70000 70001
+		BITPOS b 1 70000
+		GETRANGE b 70000 70100
+		SETRANGE b 70000 x
+		APPEND b x
+		STRLEN b
+		EXPIRE b 800
+		RENAME b c`) {
+		args := strings.Fields(line)
+		estimate := callOf(args...).EffectBytesOn(func() command.Tx { return s })
+		if slices.Contains([]string{"SETBIT", "BITFIELD"}, args[0]) && estimate > 8<<10 {
+			t.Errorf("%s is expected to log %d bytes", args, estimate)
+		}
+		if reply := s.weigh(args...); reply.IsErr() || s.bytes > 32<<10 {
+			t.Errorf("%s reads and writes %d bytes: %v", args, s.bytes, reply)
+		}
+	}
+	s.weigh("SET", "c", strings.Repeat("x", 100_000))
+	if problems := s.Audit(); problems != nil || s.inPieces("c") {
+		t.Errorf("SET has not made one record: %v", problems)
+	}
+}
