@@ -1,6 +1,6 @@
 // Package command defines the commands of the Redis protocol: their names and arguments, and what
-// they read and write. Sockets and the wire format are in transport/resp. Commands read and write
-// the data through a Tx.
+// they read and write. Sockets and the wire format are in internal/api/resp. Commands read and
+// write the data through a Tx.
 //
 //	spec, ok := command.Find(args[0])           // case-insensitive
 //	if ok && spec.AcceptsArgs(len(args)) {

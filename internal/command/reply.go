@@ -35,8 +35,8 @@ const (
 	KindPush                 // an array that is no reply to a command; RESP2 shows it as any other array
 )
 
-// Reply is the answer of a command. transport/resp renders it in RESP2 or RESP3. The constructors
-// keep references to the bytes that they get.
+// Reply is the answer of a command. internal/api/resp renders it in RESP2 or RESP3. The
+// constructors keep references to the bytes that they get.
 type Reply struct {
 	kind Kind
 	form form // see reply_forms.go

@@ -85,9 +85,9 @@ func RaisedErr(text string) Reply {
 	return Err(text)
 }
 
-// plain replaces line breaks by spaces, as transport/resp does when it sends an error. So RaisedErr
-// finds the same first word as the client. plain also removes the hyphen of -READONLY, because
-// go-redis looks for -READONLY anywhere in an error.
+// plain replaces line breaks by spaces, as internal/api/resp does when it sends an error. So
+// RaisedErr finds the same first word as the client. plain also removes the hyphen of -READONLY,
+// because go-redis looks for -READONLY anywhere in an error.
 var plain = strings.NewReplacer("\r", " ", "\n", " ", "-READONLY", "READONLY")
 
 // tooManyClients is the error with which Redis refuses a connection. After it, go-redis sends the

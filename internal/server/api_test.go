@@ -20,10 +20,10 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/internal/api/web"
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch"
-	"github.com/raftcask/raftcask/internal/web"
 )
 
 // api is a client of the HTTP API of a cluster of one node.

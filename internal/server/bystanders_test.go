@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/raftcask/raftcask/internal/etcd/lockpb"
+	"github.com/raftcask/raftcask/internal/api/etcd/lockpb"
 )
 
 func TestConsulSessionIsRenewedDuringAPause(t *testing.T) {

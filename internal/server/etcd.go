@@ -8,12 +8,12 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/internal/api/etcd"
+	"github.com/raftcask/raftcask/internal/api/resp"
 	"github.com/raftcask/raftcask/internal/command"
-	"github.com/raftcask/raftcask/internal/etcd"
 	"github.com/raftcask/raftcask/internal/server/history"
 	"github.com/raftcask/raftcask/internal/server/metrics"
 	"github.com/raftcask/raftcask/internal/sys/wait"
-	"github.com/raftcask/raftcask/transport/resp"
 )
 
 // Etcd has the settings of etcd's API. For the limits and the interval, zero means the default.

@@ -12,11 +12,11 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/internal/api/http"
 	"github.com/raftcask/raftcask/internal/server/metrics"
 	"github.com/raftcask/raftcask/internal/sys/cpulimit"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 	"github.com/raftcask/raftcask/transport"
-	"github.com/raftcask/raftcask/transport/http"
 )
 
 // A node that heals gets another id and another store (cluster/heal.go), and nearly every part of

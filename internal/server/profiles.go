@@ -8,10 +8,10 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/raftcask/raftcask/internal/api/resp"
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/dispatch"
-	"github.com/raftcask/raftcask/transport/resp"
 )
 
 // serveProfile answers GET /debug/pprof/{kind} with the reply to RAFTCASK PROFILE. So the login,

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/internal/api/consul"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/wait"
-	"github.com/raftcask/raftcask/internal/web/consul"
 )
 
 const (

@@ -6,9 +6,9 @@ import (
 	"net"
 	nethttp "net/http"
 
+	"github.com/raftcask/raftcask/internal/api/resp"
 	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/dispatch"
-	"github.com/raftcask/raftcask/transport/resp"
 )
 
 // mayWatch reports whether a client of the HTTP port may see the metrics, and the reason why the

@@ -3,12 +3,12 @@ package server
 import (
 	"net"
 
+	"github.com/raftcask/raftcask/internal/api/console"
+	"github.com/raftcask/raftcask/internal/api/consul"
+	"github.com/raftcask/raftcask/internal/api/resp"
+	"github.com/raftcask/raftcask/internal/api/web"
 	"github.com/raftcask/raftcask/internal/server/admin/doctor"
 	"github.com/raftcask/raftcask/internal/sys/network"
-	"github.com/raftcask/raftcask/internal/web"
-	"github.com/raftcask/raftcask/internal/web/console"
-	"github.com/raftcask/raftcask/internal/web/consul"
-	"github.com/raftcask/raftcask/transport/resp"
 )
 
 // openRoutes returns the routes of the HTTP port that run commands, or nil if they are switched off.

@@ -29,7 +29,7 @@ var behindTheDispatcher = map[string]string{
 // write the key that holds the users. The table of imports keeps the executor from the ports. This
 // test keeps them, and the code that joins them to the node, from getting it through an interface.
 func TestFrontEndsHaveNoOtherWayIn(t *testing.T) {
-	for _, tree := range []string{"transport", "internal/web", "internal/etcd", "internal/server"} {
+	for _, tree := range []string{"transport", "internal/api", "internal/server"} {
 		err := filepath.WalkDir("../../"+tree, func(path string, _ fs.DirEntry, err error) error {
 			name := strings.TrimPrefix(filepath.ToSlash(path), "../../")
 			if err != nil || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {

@@ -12,8 +12,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/api/etcd/snapshot"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
-	"github.com/raftcask/raftcask/internal/etcd/snapshot"
 )
 
 // isSnapshot does not open a pipe, whose first bytes would then be missing.

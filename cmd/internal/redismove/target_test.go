@@ -11,10 +11,10 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/api/resp"
 	redis "github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/command/describe"
-	"github.com/raftcask/raftcask/transport/resp"
 )
 
 // busyLeader refuses every seventh command, and carries out those after it.

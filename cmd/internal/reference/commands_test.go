@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/raftcask/raftcask/internal/api/resp"
 	"github.com/raftcask/raftcask/internal/command"
-	"github.com/raftcask/raftcask/transport/resp"
 )
 
 // groups has the page's sections, and the values of Spec.Group in each.

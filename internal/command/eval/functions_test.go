@@ -1,6 +1,6 @@
 package eval
 
-// transport/resp compares the replies to FUNCTION and FCALL with those of Redis.
+// internal/api/resp compares the replies to FUNCTION and FCALL with those of Redis.
 
 import (
 	"fmt"

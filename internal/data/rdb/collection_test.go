@@ -60,7 +60,7 @@ var (
 	onePending  = "\x01" + raw(5, 0) + timestamp(9) + "\x03"
 )
 
-// forms has the forms that Redis 7.0 does not write; transport/resp tests the others with it.
+// forms has the forms that Redis 7.0 does not write; internal/api/resp tests the others with it.
 var forms = []struct {
 	name, body, want string
 	newer            bool // than Redis 7.0

@@ -19,7 +19,7 @@ func TestAlertRulesNameMetricsThatExist(t *testing.T) {
 		t.Fatal(err)
 	}
 	known := ""
-	for _, file := range []string{"node.go", "disks.go", "../certificates.go", "../audit.go", "../../etcd/metrics.go"} { // a single node does not register all metrics
+	for _, file := range []string{"node.go", "disks.go", "../certificates.go", "../audit.go", "../../api/etcd/metrics.go"} { // a single node does not register all metrics
 		source, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

@@ -3,7 +3,7 @@ package metrics
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/raftcask/raftcask/internal/etcd"
+	"github.com/raftcask/raftcask/internal/api/etcd"
 )
 
 // Heartbeats returns how long raft's heartbeats to each node have taken, by the node's id.

@@ -11,11 +11,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/internal/api/resp"
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
 	"github.com/raftcask/raftcask/internal/server/admin/view"
 	"github.com/raftcask/raftcask/internal/server/executor"
-	"github.com/raftcask/raftcask/transport/resp"
 )
 
 // Sources are the parts of a node that the collectors read. All fields are required.

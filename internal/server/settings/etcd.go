@@ -5,8 +5,8 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/raftcask/raftcask/internal/api/etcd"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
-	"github.com/raftcask/raftcask/internal/etcd"
 	"github.com/raftcask/raftcask/internal/sys/flagset"
 )
 

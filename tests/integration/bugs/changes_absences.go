@@ -8,7 +8,7 @@ var absenceChanges = []change{
 	}},
 	// A client that has closed its side gets no reply to a write that has had to wait.
 	{"half-close-ends-the-connection", simulation, `reader is answered`, edits{
-		{"transport/resp/ahead.go", `c.client.InputEnded()`, `c.client.CutOff()`},
+		{"internal/api/resp/ahead.go", `c.client.InputEnded()`, `c.client.CutOff()`},
 	}},
 	// A client with many unread replies counts as gone, so its write waits until it is refused.
 	{"full-window-is-silence", simulation, `worker goes on`, edits{

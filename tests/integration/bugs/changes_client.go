@@ -28,21 +28,21 @@ var clientChanges = []change{
 	}},
 	// The watches of a stream stay at a cut-off node for one that was canceled long ago.
 	{"stream-stays-for-a-canceled-watch", "internal/server TestWatchesStayAtACutOffNodeOnlyWhileOneOfThemWouldRepeat", `the stream has stayed`, edits{
-		{"internal/etcd/resume.go", `now.Sub(s.began) < leastStay {`, `now.Sub(s.began) < leastStay || now.Before(s.outageDeadline) {`},
+		{"internal/api/etcd/resume.go", `now.Sub(s.began) < leastStay {`, `now.Sub(s.began) < leastStay || now.Before(s.outageDeadline) {`},
 	}},
 	// A watch leaves a lagging node without a progress notification, and repeats an event elsewhere.
 	{"watch-leaves-a-lagging-node-unwarned", "internal/server TestWatchThatLeavesALaggingNodeRepeatsNoEvent", `resumes with`, edits{
-		{"internal/etcd/resume.go", ` && !s.server.contact.endsCallsSoon()`, ``},
-		{"internal/etcd/resume.go", `why = s.whyEnded()`, `why = nil`}, // the notice after the node has ended the call
+		{"internal/api/etcd/resume.go", ` && !s.server.contact.endsCallsSoon()`, ``},
+		{"internal/api/etcd/resume.go", `why = s.whyEnded()`, `why = nil`}, // the notice after the node has ended the call
 	}},
 	// The same, if the node lacks the revision in which the watch began.
 	{"watch-ahead-of-its-node-gets-no-notice", "internal/server TestWatchThatLeavesALaggingNodeRepeatsNoEvent", `resumes with`, edits{
-		{"internal/etcd/watch.go", `next = max(next, w.resume+1)`, ``},
+		{"internal/api/etcd/watch.go", `next = max(next, w.resume+1)`, ``},
 	}},
 	// The same, if the node had lagged for long when the watch began.
 	{"new-watch-leaves-unwarned", "internal/server TestWatchThatBeginsAtANodeThatHasLongLaggedRepeatsNoEvent", `resumes with`, edits{
-		{"internal/etcd/contact.go", `c.warnings < leaveTicks`, `false`},
-		{"internal/etcd/resume.go", `why = s.whyEnded()`, `why = nil`}, // the notice after the node has ended the call
+		{"internal/api/etcd/contact.go", `c.warnings < leaveTicks`, `false`},
+		{"internal/api/etcd/resume.go", `why = s.whyEnded()`, `why = nil`}, // the notice after the node has ended the call
 	}},
 	// All spare renewals of the SDK go to a node that refuses at once.
 	{"spares-stay-with-a-refusal", "client TestRenewalLeavesANodeThatRefusesAtOnce", `the lock is lost`, edits{
@@ -92,11 +92,11 @@ var clientChanges = []change{
 	}},
 	// etcd's Go client gets an event again after the node of its watch has stopped or was removed.
 	{"watch-ends-without-a-notice", "internal/server TestWatchOfANodeThatLeavesRepeatsNoEvent", `resumes with`, edits{
-		{"internal/etcd/watch.go", `s.prepareResume(err)`, `_ = err`},
+		{"internal/api/etcd/watch.go", `s.prepareResume(err)`, `_ = err`},
 	}},
 	// The last progress notification lets etcd's Go client skip an event that was never sent.
 	{"notice-follows-a-failed-delivery", "internal/server TestWatchWhoseNodeIsRemovedDuringADeliveryMissesNoEvent", `never got`, edits{
-		{"internal/etcd/resume.go", ` || s.unsent`, ``},
+		{"internal/api/etcd/resume.go", ` || s.unsent`, ``},
 	}},
 	// The receipt of a follower takes the room that full disks keep for elections.
 	{"followers-receipt-grows-on-full-disks", "internal/server/executor TestFollowersPopsLeaveFullDisksTheirRoomForElections", `entry \d+ has`, edits{

@@ -13,7 +13,7 @@ var costChanges = []change{
 	}},
 	// A read stops at the end of a long argument.
 	{"costs-load-long-argument-ends-its-batch", loads + "SlightlyLargerValuesInAPipeline", `expected at least`, edits{
-		{"transport/resp/internal/wire/parser.go", ` && p.missing() >= len(p.buf)`, ``},
+		{"internal/api/resp/internal/wire/parser.go", ` && p.missing() >= len(p.buf)`, ``},
 	}},
 	// Every large write is followed by the longest pause.
 	{"costs-load-pause-ignores-the-size", loads + "SlightlyLargerValuesBesideSmallWrites", `expected at least`, edits{

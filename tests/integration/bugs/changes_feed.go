@@ -19,7 +19,7 @@ var feedChanges = []change{
 		{"cluster/propose/expiry_leases.go", `if fresh {`, `if fresh && false {`},
 	}},
 	// A page of another site reads and writes through its visitor's browser.
-	{"other-sites-get-in", "internal/web TestWhoGetsIn", `a page of another site: 200`, edits{
-		{"internal/web/admit.go", `case fromOtherSite(r):`, `case fromOtherSite(r) && false:`},
+	{"other-sites-get-in", "internal/api/web TestWhoGetsIn", `a page of another site: 200`, edits{
+		{"internal/api/web/admit.go", `case fromOtherSite(r):`, `case fromOtherSite(r) && false:`},
 	}},
 }

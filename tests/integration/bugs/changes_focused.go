@@ -37,7 +37,7 @@ var focusedChanges = []change{
 	}},
 	// Watches of one span share their events, although they begin at different revisions.
 	{"watches-share-start", simulation, `etcd events`, edits{
-		{"internal/etcd/deliver.go", `max(o.next, r.from) == max(w.next, r.from) && `, ``},
+		{"internal/api/etcd/deliver.go", `max(o.next, r.from) == max(w.next, r.from) && `, ``},
 	}},
 	// A blocking command of a client with NOLOOP calls itself until the node ends.
 	{"noloop-waiter-recurses", simulation, `no panic`, edits{

@@ -32,19 +32,19 @@ var heldChanges = []change{
 		{"internal/dispatch/access_recheck.go", `c.who.user.Check(spec, call.Args); refused != nil`, `c.who.user.Check(spec, call.Args); false`},
 	}},
 	// A node that stops ends workers with an error reply (Celery 7946).
-	{"stop-ends-workers", "transport/resp TestStoppingServerClosesWithoutAnErrorReply", `want the end`, edits{
-		{"transport/resp/leave.go", `c.quit, c.dropped = true, true`, `c.quit = true`},
+	{"stop-ends-workers", "internal/api/resp TestStoppingServerClosesWithoutAnErrorReply", `want the end`, edits{
+		{"internal/api/resp/leave.go", `c.quit, c.dropped = true, true`, `c.quit = true`},
 	}},
 	// A node that stops answers half of a pipeline, which the client then sends again.
-	{"stop-cuts-a-pipeline", "transport/resp TestStoppingServerAnswersWhatHasArrived", `want ":1`, edits{
-		{"transport/resp/leave.go", `end := time.Now().Add(max(drainTime, c.srv.leaveTime))`, `end := time.Now()`},
+	{"stop-cuts-a-pipeline", "internal/api/resp TestStoppingServerAnswersWhatHasArrived", `want ":1`, edits{
+		{"internal/api/resp/leave.go", `end := time.Now().Add(max(drainTime, c.srv.leaveTime))`, `end := time.Now()`},
 	}},
 	// A client that writes a long pipeline before it reads waits for the node, and the node for it.
-	{"long-pipeline-hangs", "transport/resp TestPipelineThatIsWrittenBeforeAnythingIsReadGetsAllReplies", `send: .*timeout`, edits{
-		{"transport/resp/ahead.go", `if c.unauthenticated.Load() {`, `if true {`},
+	{"long-pipeline-hangs", "internal/api/resp TestPipelineThatIsWrittenBeforeAnythingIsReadGetsAllReplies", `send: .*timeout`, edits{
+		{"internal/api/resp/ahead.go", `if c.unauthenticated.Load() {`, `if true {`},
 	}},
 	// A subscriber that works on one message for a minute loses the others.
-	{"busy-client-is-closed", "transport/resp/internal/wire TestBusyClientIsClosedOnlyIfMuchWaitsForIt", `after five minutes`, edits{
-		{"transport/resp/internal/wire/writer.go", `w.queued <= w.Spared &&`, `false &&`},
+	{"busy-client-is-closed", "internal/api/resp/internal/wire TestBusyClientIsClosedOnlyIfMuchWaitsForIt", `after five minutes`, edits{
+		{"internal/api/resp/internal/wire/writer.go", `w.queued <= w.Spared &&`, `false &&`},
 	}},
 }

@@ -76,7 +76,7 @@ var longChanges = []change{
 	}},
 	// A renewal stays unread behind a command that waits on the same connection.
 	{"renewal-stays-unread", "internal/server TestRenewalBehindAWaitingCommandKeepsItsLease", `the renewal got "-NOLEASE`, edits{
-		{"transport/resp/renewals.go", `found(piece[len(renewalHead):whole])`, ``},
+		{"internal/api/resp/renewals.go", `found(piece[len(renewalHead):whole])`, ``},
 	}},
 	// Renewals wait like other writes: for slow scripts, and for CLIENT PAUSE.
 	{"renewal-is-an-ordinary-write", "internal/server TestOtherCommandsCostTheSDKNoLock", `job: lock: `, edits{

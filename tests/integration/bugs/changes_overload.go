@@ -44,8 +44,8 @@ var overloadChanges = []change{
 		{"cluster/propose/entry_build.go", `b.order.arrange(&b.waiting, largeDue)`, ``},
 	}},
 	// Users who connect at the same time throw each other out.
-	{"crowd-is-thrown-out", "transport/resp TestCrowdOfUsersWaitsForItsLogins", `login_test.go`, edits{
-		{"transport/resp/server.go", `s.logins.AwaitRoom(s.open, s.pendingLogins)`, ``},
+	{"crowd-is-thrown-out", "internal/api/resp TestCrowdOfUsersWaitsForItsLogins", `login_test.go`, edits{
+		{"internal/api/resp/server.go", `s.logins.AwaitRoom(s.open, s.pendingLogins)`, ``},
 	}},
 	// A job that full disks cannot keep is taken, and lost with the leader.
 	{"full-disks-give-up-a-job", "internal/server/executor TestJobThatFullDisksCannotKeepIsNotTaken", `GETDEL`, edits{

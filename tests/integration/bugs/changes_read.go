@@ -31,8 +31,8 @@ var readChanges = []change{
 		{"cluster/group.go", `if err := s.proposer.Settle(ctx); err != nil {`, `if err := ctx.Err(); err != nil {`},
 	}},
 	// A connection that watches keys may get stale reads, older than what WATCH saw.
-	{"stale-reads-while-watching", "transport/resp TestReadModeIsThatOfOneConnection", `after .*STALE:250.*STALE:250.*STALE:250`, edits{
-		{"transport/resp/session.go", `mode.Stale && !c.tx.watches()`, `c.mode.Stale`},
+	{"stale-reads-while-watching", "internal/api/resp TestReadModeIsThatOfOneConnection", `after .*STALE:250.*STALE:250.*STALE:250`, edits{
+		{"internal/api/resp/session.go", `mode.Stale && !c.tx.watches()`, `c.mode.Stale`},
 	}},
 	// KEYS walks the keys while they change.
 	{"keys-without-a-snapshot", "internal/server TestKeysShowsARenamedKeyUnderOneName", `KEYS .*job: `, edits{

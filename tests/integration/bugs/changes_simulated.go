@@ -29,7 +29,7 @@ var checkerChanges = []change{
 	}},
 	// A watch that goes on misses its first revision.
 	{"watch-skips-first", simulation, `watch`, edits{
-		{"internal/etcd/deliver.go", `e.revision < w.next`, `e.revision <= w.next`},
+		{"internal/api/etcd/deliver.go", `e.revision < w.next`, `e.revision <= w.next`},
 	}},
 	// Ranges and the sweep of expired keys use the keys from before a snapshot.
 	{"stale-order-after-snapshot", simulation, `whole order`, edits{

@@ -6,7 +6,7 @@ const leaderhealth = "cluster/internal/leaderhealth/leaderhealth.go"
 var slowChanges = []change{
 	// Nobody gets a lock while the node of the first waiter catches up.
 	{"queue-waits-for-a-lagging-node", "internal/server TestLockPassesToAWaiterWhoseNodeLags", `has passed after`, edits{
-		{"internal/etcd/contact.go", `case c.resumes, m.is(cleansUp):`, `case c.resumes:`},
+		{"internal/api/etcd/contact.go", `case c.resumes, m.is(cleansUp):`, `case c.resumes:`},
 	}},
 	// A write that was held waits for its node's slow disk, although the leader could take it.
 	{"held-write-waits-for-its-disk", "internal/dispatch TestHeldWriteGoesToTheNextLeaderBeforeItsSlowNodeHasCaughtUp", `INCR n`, edits{

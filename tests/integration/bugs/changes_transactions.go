@@ -12,7 +12,7 @@ var transactionChanges = []change{
 	}},
 	// The same, but only with many watched keys.
 	{"preview-trusts-a-newer-key", "internal/server TestManyPreviewsShowOneState", `got \[new\], want nil`, edits{
-		{"transport/resp/transaction_preview.go", `p.Version > since`, `false`},
+		{"internal/api/resp/transaction_preview.go", `p.Version > since`, `false`},
 	}},
 	// The same for a key that a flush has deleted.
 	{"preview-trusts-a-flushed-key", "internal/server TestManyPreviewsShowOneState", `got \[nil\], want nil`, edits{

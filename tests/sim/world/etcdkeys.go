@@ -20,7 +20,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/raftcask/raftcask/internal/etcd/snapshot"
+	"github.com/raftcask/raftcask/internal/api/etcd/snapshot"
 	"github.com/raftcask/raftcask/tests/internal/workload"
 	"github.com/raftcask/raftcask/tests/sim/ledger"
 )

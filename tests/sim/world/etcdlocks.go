@@ -23,7 +23,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/raftcask/raftcask/internal/etcd/lockpb"
+	"github.com/raftcask/raftcask/internal/api/etcd/lockpb"
 	"github.com/raftcask/raftcask/tests/sim/goruntime"
 	"github.com/raftcask/raftcask/tests/sim/ledger"
 )

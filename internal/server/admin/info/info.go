@@ -15,6 +15,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/internal/api/resp"
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/describe"
 	"github.com/raftcask/raftcask/internal/data/feed"
@@ -26,7 +27,6 @@ import (
 	"github.com/raftcask/raftcask/internal/server/executor"
 	"github.com/raftcask/raftcask/internal/sys/machine"
 	"github.com/raftcask/raftcask/internal/sys/wait"
-	"github.com/raftcask/raftcask/transport/resp"
 )
 
 // Reporter reports on one node.

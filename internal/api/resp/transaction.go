@@ -8,10 +8,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/raftcask/raftcask/internal/api/resp/internal/wire"
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch"
-	"github.com/raftcask/raftcask/transport/resp/internal/wire"
 )
 
 // transaction has the commands of a connection since MULTI, and the keys that the connection

@@ -9,8 +9,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/raftcask/raftcask/internal/api/etcd/spans"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
-	"github.com/raftcask/raftcask/internal/etcd/spans"
 )
 
 // delivery has the events of one batch for the watches that want the same ones in the same form.

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/raftcask/raftcask/internal/api/web"
 	"github.com/raftcask/raftcask/internal/command"
-	"github.com/raftcask/raftcask/internal/web"
 )
 
 func get(path string, header ...string) *httptest.ResponseRecorder {

@@ -43,7 +43,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/web"
+	"github.com/raftcask/raftcask/internal/api/web"
 )
 
 // Config has what the console needs besides the router.

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/raftcask/raftcask/internal/api/web"
 	"github.com/raftcask/raftcask/internal/command"
-	"github.com/raftcask/raftcask/internal/web"
 )
 
 // Runner runs commands of the node itself, which need no permission.

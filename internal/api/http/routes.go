@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/raftcask/raftcask/internal/web"
+	"github.com/raftcask/raftcask/internal/api/web"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	"strconv"
 	"unicode/utf8"
 
+	"github.com/raftcask/raftcask/internal/api/web"
 	"github.com/raftcask/raftcask/internal/command"
-	"github.com/raftcask/raftcask/internal/web"
 )
 
 const (

@@ -7,9 +7,9 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/api/web"
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
-	"github.com/raftcask/raftcask/internal/web"
 )
 
 // cutOffPause is how often a query looks for changes while its node has no leader. The feed wakes

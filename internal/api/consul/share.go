@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/api/web"
 	"github.com/raftcask/raftcask/internal/command"
-	"github.com/raftcask/raftcask/internal/web"
 )
 
 // answer is what one read has found. Many requests may use it at the same time.

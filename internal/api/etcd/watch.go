@@ -10,8 +10,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/status"
 
+	"github.com/raftcask/raftcask/internal/api/etcd/spans"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
-	"github.com/raftcask/raftcask/internal/etcd/spans"
 )
 
 // stream has the watches of one call. One goroutine sends for all of them, so a progress

@@ -36,10 +36,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/api/web"
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/feed"
 	"github.com/raftcask/raftcask/internal/dispatch"
-	"github.com/raftcask/raftcask/internal/web"
 )
 
 // Config describes the node.

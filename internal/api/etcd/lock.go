@@ -16,10 +16,10 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/raftcask/raftcask/internal/api/etcd/lockpb"
+	"github.com/raftcask/raftcask/internal/api/etcd/spans"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
 	"github.com/raftcask/raftcask/internal/dispatch"
-	"github.com/raftcask/raftcask/internal/etcd/lockpb"
-	"github.com/raftcask/raftcask/internal/etcd/spans"
 )
 
 // These are etcd's errors.

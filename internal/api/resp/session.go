@@ -14,13 +14,13 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/raftcask/raftcask/internal/api/resp/internal/wire"
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/dispatch/pubsub"
 	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
 	"github.com/raftcask/raftcask/internal/sys/rawtcp"
 	"github.com/raftcask/raftcask/internal/sys/transition"
-	"github.com/raftcask/raftcask/transport/resp/internal/wire"
 )
 
 const (

@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"strconv"
 
+	"github.com/raftcask/raftcask/internal/api/web"
 	"github.com/raftcask/raftcask/internal/sys/vitals"
-	"github.com/raftcask/raftcask/internal/web"
 )
 
 // Redelivery is what all nodes report about job queues.

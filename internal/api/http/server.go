@@ -30,10 +30,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/raftcask/raftcask/internal/api/web"
 	"github.com/raftcask/raftcask/internal/sys/fdlimit"
 	"github.com/raftcask/raftcask/internal/sys/network"
 	"github.com/raftcask/raftcask/internal/sys/transition"
-	"github.com/raftcask/raftcask/internal/web"
 )
 
 const (
