@@ -19,7 +19,7 @@ import (
 // With the first part alone, 200 writers of 4 KB would send 80 MB before one write of 400 KB. Only
 // the proposer's goroutine uses an order.
 //
-// A write that is tried again keeps its age (internal/server/executor/places.go).
+// A write that is tried again keeps its age (internal/executor/places.go).
 type order struct {
 	// entryBytes is Options.EntryBytes.
 	entryBytes int64

@@ -7,9 +7,9 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/data/feed"
+	"github.com/raftcask/raftcask/internal/executor"
 	"github.com/raftcask/raftcask/internal/server/accounts"
 	"github.com/raftcask/raftcask/internal/server/admin"
-	"github.com/raftcask/raftcask/internal/server/executor"
 	"github.com/raftcask/raftcask/transport"
 )
 

@@ -19,7 +19,6 @@ var runners = []string{"Exec", "ExecStale", "Attempt", "ServeForward"}
 
 // behindTheDispatcher are the places that may use runners, and why.
 var behindTheDispatcher = map[string]string{
-	"internal/server/executor/":     "it is the executor",
 	"internal/server/admin/":        "only the dispatcher calls it, for RAFTCASK READ",
 	"internal/server/simulation.go": "only the simulation builds it, and it only reads counters",
 	"internal/server/server.go":     "it gives the executor to package accounts, the watch of sessions and the peer port",

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/internal/command/acl"
-	"github.com/raftcask/raftcask/internal/server/executor"
+	"github.com/raftcask/raftcask/internal/executor"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )

@@ -14,13 +14,13 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/executor"
 	"github.com/raftcask/raftcask/internal/server/accounts"
 	"github.com/raftcask/raftcask/internal/server/admin/backups"
 	"github.com/raftcask/raftcask/internal/server/admin/info"
 	"github.com/raftcask/raftcask/internal/server/admin/timeline"
 	"github.com/raftcask/raftcask/internal/server/admin/topology"
 	"github.com/raftcask/raftcask/internal/server/admin/view"
-	"github.com/raftcask/raftcask/internal/server/executor"
 	"github.com/raftcask/raftcask/internal/server/secrets"
 )
 

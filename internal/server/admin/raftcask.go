@@ -12,7 +12,7 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/downgrade"
-	"github.com/raftcask/raftcask/internal/server/executor"
+	"github.com/raftcask/raftcask/internal/executor"
 	"github.com/raftcask/raftcask/internal/server/secrets"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )

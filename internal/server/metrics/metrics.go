@@ -14,8 +14,8 @@ import (
 	"github.com/raftcask/raftcask/internal/api/resp"
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
+	"github.com/raftcask/raftcask/internal/executor"
 	"github.com/raftcask/raftcask/internal/server/admin/view"
-	"github.com/raftcask/raftcask/internal/server/executor"
 )
 
 // Sources are the parts of a node that the collectors read. All fields are required.

@@ -16,7 +16,7 @@ var clientChanges = []change{
 	}},
 	// A renewal waits for the slow disk of a deposed leader, while its lease ends at the next one.
 	{"renewal-stays-at-a-deposed-leader", "internal/server TestRenewalAtALeaderWhoseDiskBecomesSlowGoesToTheNextLeader", `the renewal .* got`, edits{
-		{"internal/server/executor/renewals.go", `end(errDeposed)`, `return`},
+		{"internal/executor/renewals.go", `end(errDeposed)`, `return`},
 	}},
 	// The SDK waits at a dead leader, because it puts off the dial to the next one.
 	{"next-leader-stays-down", "client TestWriteGoesOnAtALeaderThatWasLongDown", `INCR gave`, edits{
@@ -50,7 +50,7 @@ var clientChanges = []change{
 	}},
 	// A deposed leader renews for a client that has long left, and so shortens an acknowledged lock.
 	{"renewal-outlives-its-client", "internal/server TestRenewalWhoseClientHasLeftIsNotPassedOn", `a rival got`, edits{
-		{"internal/server/executor/renewals.go", `budget.Client.Watch()`, `func() {}`},
+		{"internal/executor/renewals.go", `budget.Client.Watch()`, `func() {}`},
 	}},
 	// A node that has just started checks clients against the users that it knew when it stopped.
 	{"users-of-yesterday", "internal/dispatch TestRestartedNodeLetsNobodyInByOldUsers", `got .*OK`, edits{
@@ -87,7 +87,7 @@ var clientChanges = []change{
 		{"internal/dispatch/pubsub/hub.go", `known && age < time.Since(began)`, `known && age < time.Since(began) && false`},
 	}},
 	// A job that is popped from full disks is lost with its leader.
-	{"full-disks-keep-no-job", "internal/server/executor TestJobTakenFromFullDisksOutlivesItsAnswer", `GETDEL`, edits{
+	{"full-disks-keep-no-job", "internal/executor TestJobTakenFromFullDisksOutlivesItsAnswer", `GETDEL`, edits{
 		{"cluster/propose/tx_receipts.go", `return max(left, receipt.FullReplyBytes)`, `return min(left, receipt.SmallReplyBytes)`},
 	}},
 	// etcd's Go client gets an event again after the node of its watch has stopped or was removed.
@@ -99,7 +99,7 @@ var clientChanges = []change{
 		{"internal/api/etcd/resume.go", ` || s.unsent`, ``},
 	}},
 	// The receipt of a follower takes the room that full disks keep for elections.
-	{"followers-receipt-grows-on-full-disks", "internal/server/executor TestFollowersPopsLeaveFullDisksTheirRoomForElections", `entry \d+ has`, edits{
-		{"internal/server/executor/received.go", `return fullReceiptBytes`, `return maxReceiptBytes`},
+	{"followers-receipt-grows-on-full-disks", "internal/executor TestFollowersPopsLeaveFullDisksTheirRoomForElections", `entry \d+ has`, edits{
+		{"internal/executor/received.go", `return fullReceiptBytes`, `return maxReceiptBytes`},
 	}},
 }

@@ -50,7 +50,7 @@ var costChanges = []change{
 	}},
 	// Anybody's miss gives all writes a dry run.
 	{"costs-warm-writes-run-twice", costs + "rate_limit:_script", `beside: evals is`, edits{
-		{"internal/server/executor/misses.go", `case now < class.penaltyEnd:`, `case true:`},
+		{"internal/executor/misses.go", `case now < class.penaltyEnd:`, `case true:`},
 	}},
 	// The look-ahead of a queue ignores the size of its jobs.
 	{"costs-large-jobs-are-read-far-ahead", costs + "take_a_job_of_32_KB", `KiB is`, edits{

@@ -67,8 +67,8 @@ var longChanges = []change{
 		{"cluster/propose/long_staging.go", `l.freeze(key)`, ``},
 	}},
 	// Each long command of a follower keeps a slot, until no other write can leave.
-	{"long-commands-take-all-slots", "internal/server/executor TestManyLongCommandsOfAFollowerStopNobody", `got TRYAGAIN`, edits{
-		{"internal/server/executor/long_follower.go", `f.freeSlot(t)`, ``},
+	{"long-commands-take-all-slots", "internal/executor TestManyLongCommandsOfAFollowerStopNobody", `got TRYAGAIN`, edits{
+		{"internal/executor/long_follower.go", `f.freeSlot(t)`, ``},
 	}},
 	// The SDK's renewal of a lock waits behind a long command on their connection.
 	{"renewal-waits-behind-a-long-command", "client TestLongCommandHoldsUpNoOtherWriteOfItsClient", `another write took`, edits{
@@ -83,7 +83,7 @@ var longChanges = []change{
 		{"internal/command/lease_renewal.go", `return len(calls) > 0`, `return false`},
 	}},
 	// The receipt of a forwarded write ends before a long election does.
-	{"receipts-end-before-the-election", "internal/server/executor TestForwardedWriteGetsItsOutcomeAfterALongElection", `got TRYAGAIN`, edits{
-		{"internal/server/executor/received.go", `Lasting: c.renewable`, `Lasting: false`},
+	{"receipts-end-before-the-election", "internal/executor TestForwardedWriteGetsItsOutcomeAfterALongElection", `got TRYAGAIN`, edits{
+		{"internal/executor/received.go", `Lasting: c.renewable`, `Lasting: false`},
 	}},
 }

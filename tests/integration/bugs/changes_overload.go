@@ -24,7 +24,7 @@ var overloadChanges = []change{
 	}},
 	// A large value reaches the leader after its deadline, in every try.
 	{"large-request-is-always-late", "internal/server TestLargestValuesPassAFollowerOnASlowLink", `large values took`, edits{
-		{"internal/server/executor/forward_gate.go", `travel = p.pass.TravelTime()`, `travel = 0`},
+		{"internal/executor/forward_gate.go", `travel = p.pass.TravelTime()`, `travel = 0`},
 	}},
 	// Every few seconds, all commands at a follower wait for a read.
 	{"users-are-compared-too-late", "internal/server TestNoWriteAtADistantFollowerWaitsForItsUsers", `a write took`, edits{
@@ -34,7 +34,7 @@ var overloadChanges = []change{
 	{"age-does-not-count", "internal/server TestLargerWriteGetsItsTurnBesideManySmallerOnes", `the writes of client`, edits{
 		{"cluster/propose/queue_order.go", `plan.overtaken >= plan.cost(oldest)`, `false`},
 	}},
-	{"second-try-loses-its-place", "internal/server/executor TestWriteThatIsTriedAgainKeepsItsPlace", `later writes went first`, edits{
+	{"second-try-loses-its-place", "internal/executor TestWriteThatIsTriedAgainKeepsItsPlace", `later writes went first`, edits{
 		{"cluster/propose/queue_offer.go", `wait.Arrival(ctx, now)`, `now`},
 	}},
 	{"served-bulk-goes-first", "internal/server TestSmallWriteWaitsForOneLargeValueAtMost", `a small write took`, edits{
@@ -48,7 +48,7 @@ var overloadChanges = []change{
 		{"internal/api/resp/server.go", `s.logins.AwaitRoom(s.open, s.pendingLogins)`, ``},
 	}},
 	// A job that full disks cannot keep is taken, and lost with the leader.
-	{"full-disks-give-up-a-job", "internal/server/executor TestJobThatFullDisksCannotKeepIsNotTaken", `GETDEL`, edits{
+	{"full-disks-give-up-a-job", "internal/executor TestJobThatFullDisksCannotKeepIsNotTaken", `GETDEL`, edits{
 		{"cluster/propose/tx_receipts.go", `steps := tx.overlay.savepoint()`, `steps := 0`},
 	}},
 	// The others' links seem infinitely fast, because the probe fits into their burst.
@@ -65,11 +65,11 @@ var overloadChanges = []change{
 	}},
 	// A large write takes the loss of its leader for a slow link.
 	{"election-counts-as-slow-link", "internal/server TestLargeWriteOutlastsAnElectionWithoutLeaderWait", `waited too long`, edits{
-		{"internal/server/executor/forward_message.go", `!time.Now().Before(p.deadline)`, `true`},
+		{"internal/executor/forward_message.go", `!time.Now().Before(p.deadline)`, `true`},
 	}},
 	// It takes a slow link for the loss of its leader.
-	{"late-counts-as-unreachable", "internal/server/executor TestLargeWriteThatArrivesLateDoesNotCallItsLeaderUnreachable", `the write got`, edits{
-		{"internal/server/executor/forward_message.go", `case late:`, `case late && false:`},
+	{"late-counts-as-unreachable", "internal/executor TestLargeWriteThatArrivesLateDoesNotCallItsLeaderUnreachable", `the write got`, edits{
+		{"internal/executor/forward_message.go", `case late:`, `case late && false:`},
 	}},
 	// A refusal comes up to 1.2 s after --leader-wait.
 	{"users-are-awaited-beyond-the-deadline", "internal/server TestEveryCommandHasItsReplyByItsLatestTime", `CLUSTERDOWN.* after`, edits{

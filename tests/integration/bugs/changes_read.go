@@ -14,7 +14,7 @@ var readChanges = []change{
 	// A leader answers a read although it was deposed while it read. The next leader's wait for its
 	// commit index would hide that, so it is off too.
 	{"read-outlasts-its-leader", "internal/server TestValueThatWasReadDoesNotGoBack", `after that another one read`, edits{
-		{"internal/server/executor/read.go", `l.group.LeaderTerm() != term`, `false`},
+		{"internal/executor/read.go", `l.group.LeaderTerm() != term`, `false`},
 		{"cluster/group_feed.go", `if index <= g.AppliedIndex() {`, `if true {`},
 	}},
 	// Read replicas count in the confirmation of a leader, as they do in raft's VerifyLeader.

@@ -18,7 +18,7 @@ import (
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/eval"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/server/executor"
+	"github.com/raftcask/raftcask/internal/executor"
 	"github.com/raftcask/raftcask/internal/sys/cpulimit"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/tests/sim/grammar"

@@ -22,9 +22,9 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch/pubsub"
 	"github.com/raftcask/raftcask/internal/dispatch/setting"
+	"github.com/raftcask/raftcask/internal/executor"
 	"github.com/raftcask/raftcask/internal/server/admin/topology"
 	"github.com/raftcask/raftcask/internal/server/admin/view"
-	"github.com/raftcask/raftcask/internal/server/executor"
 	"github.com/raftcask/raftcask/internal/sys/machine"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/raftcask/raftcask/internal/command/describe"
-	"github.com/raftcask/raftcask/internal/server/executor"
+	"github.com/raftcask/raftcask/internal/executor"
 )
 
 // longSection describes the long command that runs on this node. Keys are quoted, because they may

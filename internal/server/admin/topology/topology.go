@@ -15,7 +15,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/dispatch"
-	"github.com/raftcask/raftcask/internal/server/executor"
+	"github.com/raftcask/raftcask/internal/executor"
 	"github.com/raftcask/raftcask/internal/sys/leaderchange"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
