@@ -8,7 +8,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft/disklog"
-	"github.com/raftcask/raftcask/cluster/votes"
+	"github.com/raftcask/raftcask/cluster/internal/votes"
 )
 
 // Commands and raft read the store through the types in this file, which report the damage that

@@ -10,7 +10,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/triage"
-	"github.com/raftcask/raftcask/cluster/votes"
+	"github.com/raftcask/raftcask/cluster/internal/votes"
 	"github.com/raftcask/raftcask/internal/data/restored"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )

@@ -15,7 +15,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
-	"github.com/raftcask/raftcask/cluster/votes"
+	"github.com/raftcask/raftcask/cluster/internal/votes"
 	"github.com/raftcask/raftcask/fsm"
 	"github.com/raftcask/raftcask/internal/sys/host"
 	"github.com/raftcask/raftcask/internal/sys/lastbackup"

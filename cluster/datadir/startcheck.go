@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/bitcask/engine"
-	"github.com/raftcask/raftcask/cluster/votes"
+	"github.com/raftcask/raftcask/cluster/internal/votes"
 	"github.com/raftcask/raftcask/fsm"
 )
 

@@ -8,8 +8,8 @@ var raftChanges = []change{
 		{"cluster/internal/saferaft/heartbeat.go", `(ignored func(rpc raft.RPC)) {}`, `(ignored func(rpc raft.RPC)) { t.NetworkTransport.SetHeartbeatHandler(ignored) }`},
 	}},
 	// The term and the candidate of a vote are two writes (hashicorp/raft#661).
-	{"vote-in-two-writes", "cluster/votes TestCrashBetweenTheTwoWritesOfAVote", `voted for .* in term`, edits{
-		{"cluster/votes/votes.go", `s.heldTerm, s.held = value, true`, `s.heldTerm, s.held = value, true
+	{"vote-in-two-writes", "cluster/internal/votes TestCrashBetweenTheTwoWritesOfAVote", `voted for .* in term`, edits{
+		{"cluster/internal/votes/votes.go", `s.heldTerm, s.held = value, true`, `s.heldTerm, s.held = value, true
 			if s.stored.candidate != nil {
 				s.stored.voteTerm = value
 				return s.db.Set(keyBallot, s.stored.encode())

@@ -9,7 +9,7 @@ var checkerChanges = []change{
 	}},
 	// A node forgets its vote when it restarts.
 	{"vote-forgotten", simulation, `vote|one leader`, edits{
-		{"cluster/votes/votes.go", `s.stored, err = decodeBallot(value)`, `if s.stored, err = decodeBallot(value); s.stored.voteTerm == s.stored.term {
+		{"cluster/internal/votes/votes.go", `s.stored, err = decodeBallot(value)`, `if s.stored, err = decodeBallot(value); s.stored.voteTerm == s.stored.term {
 			s.stored.voteTerm, s.stored.candidate = 0, nil
 		}`},
 	}},
