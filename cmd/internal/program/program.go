@@ -30,6 +30,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/raftcask/raftcask/cmd/internal/admin"
 	"github.com/raftcask/raftcask/cmd/internal/backup"
 	"github.com/raftcask/raftcask/cmd/internal/bench"
 	"github.com/raftcask/raftcask/cmd/internal/bulk"
@@ -37,10 +38,9 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/dev"
 	"github.com/raftcask/raftcask/cmd/internal/kubernetes"
+	"github.com/raftcask/raftcask/cmd/internal/kv"
 	"github.com/raftcask/raftcask/cmd/internal/locked"
-	"github.com/raftcask/raftcask/cmd/internal/program/admin"
-	"github.com/raftcask/raftcask/cmd/internal/program/kv"
-	"github.com/raftcask/raftcask/cmd/internal/program/serve"
+	"github.com/raftcask/raftcask/cmd/internal/serve"
 	"github.com/raftcask/raftcask/cmd/internal/shell"
 )
 

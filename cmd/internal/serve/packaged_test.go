@@ -9,7 +9,7 @@ import (
 // TestPackagedSettingsFoundNoCluster reads the file as it is shipped, and with all its examples
 // switched on.
 func TestPackagedSettingsFoundNoCluster(t *testing.T) {
-	text, err := os.ReadFile("../../../../deploy/raftcask.yaml")
+	text, err := os.ReadFile("../../../deploy/raftcask.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
