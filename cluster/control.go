@@ -32,9 +32,9 @@ type request[A any] interface {
 
 // envelope has the fields that every request has.
 type envelope struct {
-	Op    string         `json:"op"`
-	From  string         `json:"from"`            // node id; empty if a node asks itself
-	Marks *watermark.Set `json:"marks,omitempty"` // if carriesWatermarks(Op), from feature level 3 on
+	Op         string         `json:"op"`
+	From       string         `json:"from"`            // node id; empty if a node asks itself
+	Watermarks *watermark.Set `json:"marks,omitempty"` // if carriesWatermarks(Op), from feature level 3 on
 }
 
 func carriesWatermarks(op string) bool { return op == opState || op == opStatus }
@@ -119,7 +119,7 @@ func (n *Node) sendToAddr(ctx context.Context, addr string, x exchange) error {
 func (n *Node) call(ctx context.Context, timeout time.Duration, addr string, x exchange) error {
 	head := envelope{Op: x.op, From: n.ID()}
 	if carriesWatermarks(x.op) {
-		head.Marks = n.watermarks.tell()
+		head.Watermarks = n.watermarks.tell()
 	}
 	data, err := encodeRequest(head, x.request)
 	if err != nil {
@@ -150,13 +150,13 @@ func (n *Node) learnFrom(from string, x exchange, took time.Duration) {
 	switch a := x.answer.(type) {
 	case *stateAnswer:
 		report = &a.nodeReport
-		n.watermarks.hear(from, a.Marks)
+		n.watermarks.hear(from, a.Watermarks)
 		if disk := n.watermarks.checkRelease(from, a.MaxLevel); disk != nil && a.Disk == nil {
 			a.Quarantined, a.Disk, a.Impaired = true, disk, faultText(disk.Fault, disk.Detail)
 		}
 	case *statusAnswer:
 		report = &a.nodeReport
-		n.watermarks.hear(from, a.Marks)
+		n.watermarks.hear(from, a.Watermarks)
 		if disk := n.watermarks.checkRelease(from, a.MaxLevel); disk != nil && a.Status != nil {
 			a.Quarantined, a.Status.Ready, a.Status.Disk, a.Status.Problem = true, false, disk, disk.String()
 		}
@@ -207,8 +207,8 @@ func (n *Node) HandleControl(ctx context.Context, from string, data []byte) ([]b
 	if err != nil {
 		return nil, err
 	}
-	if head.Marks != nil {
-		n.hearWatermarks(head.From, head.Marks)
+	if head.Watermarks != nil {
+		n.hearWatermarks(head.From, head.Watermarks)
 	}
 	if err := x.run(ctx, n, head.From); err != nil {
 		return nil, err

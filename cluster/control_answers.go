@@ -43,7 +43,7 @@ func (n *Node) accepted() answerHead { return answerHead{ClusterID: n.ClusterID(
 func (n *Node) report() nodeReport {
 	return nodeReport{
 		delayReport: n.group.monitor.report(),
-		Marks:       n.watermarks.tell(),
+		Watermarks:  n.watermarks.tell(),
 		Syncs:       n.group.watch.Syncs(),
 		Quarantined: n.group.quarantine.takesPart() != nil,
 		Fullness:    n.group.store.Fullness(),

@@ -72,7 +72,7 @@ type (
 		ReserveUse  engine.ReserveUse `json:"reserve_use,omitempty"`
 		Memory      MemoryLimit       `json:"memory,omitzero"`
 		Syncs       disklog.SyncTimes `json:"syncs,omitzero"`
-		Marks       *watermark.Set    `json:"marks,omitempty"`
+		Watermarks  *watermark.Set    `json:"marks,omitempty"`
 		Quarantined bool              `json:"sidelined,omitempty"`    // the node takes no part in any majority
 		Backlog     time.Duration     `json:"backlog,omitempty"`      // of a leader; see Group.Backlog
 		SlowCommits bool              `json:"slow_commits,omitempty"` // see replicas.Far

@@ -124,7 +124,7 @@ func (r replicas) MayElect(candidate string, lastIndex, lastTerm uint64) bool {
 	if s == nil {
 		return false // raft is starting, and the candidate will ask again
 	}
-	last := datadir.Mark{Term: lastTerm, Index: lastIndex}
+	last := datadir.Watermark{Term: lastTerm, Index: lastIndex}
 	return !s.othersMayHaveMore(candidate, last) && r.quarantine.mayElect(last) && !r.voter.Promised()
 }
 

@@ -51,7 +51,7 @@ func (n *Node) meetTwin(ctx context.Context, addr, own string) {
 // restored machine may be wrong.
 func (n *Node) yieldTo(run string, index, term uint64, where string) {
 	ownIndex, ownTerm := n.group.logEnd()
-	order := datadir.Mark{Term: term, Index: index}.Compare(datadir.Mark{Term: ownTerm, Index: ownIndex})
+	order := datadir.Watermark{Term: term, Index: index}.Compare(datadir.Watermark{Term: ownTerm, Index: ownIndex})
 	startedFirst := order == 0 && run < n.run
 	switch {
 	case run == n.run || run == "":

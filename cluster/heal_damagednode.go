@@ -22,7 +22,7 @@ type Patient struct {
 	node       *Node // without a group
 	fault      datadir.Fault
 	detail     string
-	watermarks datadir.Marks
+	watermarks datadir.Watermarks
 	files      string // datadir.Outline at the beginning
 	unread     bool   // the disk has failed a read, and may recover
 }
@@ -40,7 +40,7 @@ func OpenPatient(cfg Config, cause error) (*Patient, error) {
 	p := &Patient{node: n, fault: datadir.FaultOf(cause), files: datadir.Outline(n.cfg.Host.Disk(), n.cfg.Dir)}
 	p.unread = errors.Is(cause, vfs.ErrUnreadable)
 	p.detail, _, _ = strings.Cut(cause.Error(), "; "+datadir.RejoinAdvice)
-	if watermarks, err := datadir.ReadMarks(n.cfg.Host.Disk(), n.cfg.Dir); err == nil && watermarks.ClusterID == n.ClusterID() {
+	if watermarks, err := datadir.ReadWatermarks(n.cfg.Host.Disk(), n.cfg.Dir); err == nil && watermarks.ClusterID == n.ClusterID() {
 		p.watermarks = watermarks
 	}
 	if err = n.CanHeal(p.fault); err == nil {

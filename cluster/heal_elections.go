@@ -34,7 +34,7 @@ const callAwaited = 5 * time.Second
 // othersMayHaveMore reports whether another voter could lead and has a later log than the candidate,
 // or whether it is too early to know. It asks only if this node has just started. The candidate is
 // "" if it is this node.
-func (s *raftInstance) othersMayHaveMore(candidate string, last datadir.Mark) bool {
+func (s *raftInstance) othersMayHaveMore(candidate string, last datadir.Watermark) bool {
 	g := s.group
 	if g.counters.Elected.Load() > 0 || s.caughtUp() {
 		return false
@@ -156,7 +156,7 @@ func (s *raftInstance) laterLogs(candidate string, req exceedsRequest) (later []
 // waitsFor reports whether a voter with a later log still counts against a candidate. It always
 // does if it has applied an entry that the candidate lacks: only a rollback lets that candidate
 // win.
-func (s *raftInstance) waitsFor(voter string, candidate datadir.Mark) bool {
+func (s *raftInstance) waitsFor(voter string, candidate datadir.Watermark) bool {
 	return s.callers.await(voter) < callAwaited || s.group.watermarks.of(voter).Compare(candidate) > 0
 }
 
@@ -175,6 +175,6 @@ func (g *Group) exceeds(index, term uint64) bool {
 	}
 	_, votes := s.voters()
 	ownIndex, ownTerm := g.logEnd()
-	own := datadir.Mark{Term: ownTerm, Index: ownIndex}
-	return votes && own.Compare(datadir.Mark{Term: term, Index: index}) > 0
+	own := datadir.Watermark{Term: ownTerm, Index: ownIndex}
+	return votes && own.Compare(datadir.Watermark{Term: term, Index: index}) > 0
 }

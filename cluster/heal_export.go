@@ -36,9 +36,9 @@ const (
 
 // pieceArgs asks for a piece of an export.
 type pieceArgs struct {
-	End    datadir.Mark `json:"end"`    // of the log that the survey has chosen
-	From   uint64       `json:"from"`   // the first entry that is wanted
-	Offset int64        `json:"offset"` // in the export; 0 begins a new one
+	End    datadir.Watermark `json:"end"`    // of the log that the survey has chosen
+	From   uint64            `json:"from"`   // the first entry that is wanted
+	Offset int64             `json:"offset"` // in the export; 0 begins a new one
 }
 
 // logPiece is the answer to pieceArgs.

@@ -82,7 +82,7 @@ func (f logFetch) run(ctx context.Context) error {
 			return err
 		}
 		if snapshot := in.piece.Snapshot; snapshot != nil {
-			shared = datadir.Mark{Term: snapshot.Term, Index: snapshot.Index}
+			shared = datadir.Watermark{Term: snapshot.Term, Index: snapshot.Index}
 			err = f.adopt(snapshot, in)
 		} else {
 			shared, err = f.appendAfter(shared, in)
@@ -126,7 +126,7 @@ func (f logFetch) adopt(meta *raft.SnapshotMeta, in io.Reader) error {
 
 // appendAfter stores the entries that follow one which both logs have, with the checks of a
 // follower. It returns the last of them.
-func (f logFetch) appendAfter(shared datadir.Mark, in io.Reader) (datadir.Mark, error) {
+func (f logFetch) appendAfter(shared datadir.Watermark, in io.Reader) (datadir.Watermark, error) {
 	g := f.group
 	var entries []*raft.Log
 	if err := json.NewDecoder(in).Decode(&entries); err != nil {
@@ -152,7 +152,7 @@ func (f logFetch) appendAfter(shared datadir.Mark, in io.Reader) (datadir.Mark, 
 		return shared, err
 	}
 	last := entries[len(entries)-1]
-	return datadir.Mark{Term: last.Term, Index: last.Index}, g.store.Commit(min(last.Index, f.source.log.Applied))
+	return datadir.Watermark{Term: last.Term, Index: last.Index}, g.store.Commit(min(last.Index, f.source.log.Applied))
 }
 
 // pieceReader reads one export of another node.

@@ -43,7 +43,7 @@ func (g *Group) checkHistory(id string, theirs watermark.Entry) error {
 // lacksApplied reports whether a candidate's log certainly lacks this node's last applied entry.
 // Raft takes a higher last term as proof that it has the entry, which holds only within one history.
 // Watermarks do not show the other history if the candidate has not applied it.
-func (g *Group) lacksApplied(candidate string, last datadir.Mark) bool {
+func (g *Group) lacksApplied(candidate string, last datadir.Watermark) bool {
 	if _, term := g.logEnd(); last.Term <= term {
 		return false // so an ordinary failover asks nothing
 	}

@@ -29,7 +29,7 @@ func (n *Node) tellWhileLoading() (stop func()) {
 	if err != nil || saved.ClusterID == "" || saved.ClusterID != n.ClusterID() {
 		return func() {} // watermarks.open reports the error
 	}
-	data, _ := encodeRequest(envelope{Op: opState, From: n.ID(), Marks: &saved}, stateRequest{}) // never fails
+	data, _ := encodeRequest(envelope{Op: opState, From: n.ID(), Watermarks: &saved}, stateRequest{}) // never fails
 	ctx, cancel := context.WithCancel(n.ctx)
 	var tellers sync.WaitGroup
 	for _, id := range slices.Sorted(maps.Keys(saved.Of)) {

@@ -128,7 +128,7 @@ func (q *quarantine) saveReadmission(readmission *datadir.Pardon) error {
 func (q *quarantine) lift() { q.cause.Store(nil) }
 
 // mayElect reports whether this node's past lets it help to elect a candidate with this last entry.
-func (q *quarantine) mayElect(last datadir.Mark) bool {
+func (q *quarantine) mayElect(last datadir.Watermark) bool {
 	if q.takesPart() != nil {
 		return false
 	}
@@ -138,7 +138,7 @@ func (q *quarantine) mayElect(last datadir.Mark) bool {
 
 // onProbation reports whether this node has a readmission, and no leader has brought it up to date
 // since. The argument is the node's last applied entry.
-func (q *quarantine) onProbation(applied datadir.Mark) bool {
+func (q *quarantine) onProbation(applied datadir.Watermark) bool {
 	readmission := q.identity.Get().Pardon
 	return readmission != nil && applied.Term < readmission.Term
 }

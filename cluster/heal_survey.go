@@ -26,7 +26,7 @@ import (
 
 // logReport is the answer to opLog.
 type logReport struct {
-	End datadir.Mark `json:"end"`
+	End datadir.Watermark `json:"end"`
 	// Term is the highest term that the node has reached, or remembers of others.
 	Term   uint64   `json:"term"`
 	Voters []string `json:"voters"`
@@ -67,7 +67,7 @@ func (g *Group) reportLog() *logReport {
 		if g.logs.GetLog(index, &entry) != nil {
 			return nil
 		}
-		r.End = r.End.Max(datadir.Mark{Term: entry.Term, Index: index})
+		r.End = r.End.Max(datadir.Watermark{Term: entry.Term, Index: index})
 		if entry.Type == raft.LogConfiguration {
 			committed, _, err := g.logs.LastConfiguration(applied.Index)
 			if err != nil {

@@ -197,7 +197,7 @@ func TestTransferToANodeThatHasJustStarted(t *testing.T) {
 		next = c.restart(next)
 		c.awaitReady(next)
 		next.group.instance().transport.Committed.Add(1) // as if the others had one more entry
-		if !next.group.instance().othersMayHaveMore("", datadir.Mark{}) {
+		if !next.group.instance().othersMayHaveMore("", datadir.Watermark{}) {
 			t.Error("it would help to elect a node without any entry, and asks nobody")
 		}
 		if err := next.group.askedBy(t, term); err != nil || !next.group.voter.Promised() {

@@ -60,7 +60,7 @@ func TestMachineThatWasSetBackToAnEarlierReleaseLosesNoWrite(t *testing.T) {
 		mark := restored.group.lastApplied()
 		clustertest.While(t, "n3 has saved no watermark of n1", func() bool {
 			away.ClusterStatus(t.Context())
-			saved, err := datadir.ReadMarks(away.cfg.Host.Disk(), away.cfg.Dir)
+			saved, err := datadir.ReadWatermarks(away.cfg.Host.Disk(), away.cfg.Dir)
 			return err != nil || saved.Of[restored.ID()].Compare(mark) < 0
 		})
 		c.kill(away)

@@ -53,7 +53,7 @@ func TestNodeHealsWhicheverFileIsDamaged(t *testing.T) {
 		"hint":       func(m *rackMachine) { m.flipAt(rackStore+"/00000001.hint", 70) },
 		"manifest":   func(m *rackMachine) { m.flipAt(rackStore+"/MANIFEST", 40) },
 		"votes":      func(m *rackMachine) { m.flipAt(rackVotes, 0) },
-		"marks":      func(m *rackMachine) { m.flipAt(rackDir+"/"+datadir.MarksFile, 70) },
+		"marks":      func(m *rackMachine) { m.flipAt(rackDir+"/"+datadir.WatermarksFile, 70) },
 		"no segment": remove(rackStore + "/00000001.seg"),
 		"no votes":   remove(rackVotes),
 		"no store":   remove(rackStore),

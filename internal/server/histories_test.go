@@ -83,9 +83,9 @@ func TestMajorityComesBackAfterWatermarksOfAnEarlierRelease(t *testing.T) {
 	withRack(t, 3, nil, func(r *rack) {
 		old, majority := r.forkHistory(4)
 		r.set("later", "1")
-		withoutTimes, err := datadir.ReadMarks(old[0].disk, rackDir)
+		withoutTimes, err := datadir.ReadWatermarks(old[0].disk, rackDir)
 		if err == nil {
-			err = datadir.WriteMarks(old[0].disk, rackDir, &withoutTimes)
+			err = datadir.WriteWatermarks(old[0].disk, rackDir, &withoutTimes)
 		}
 		if err != nil {
 			r.t.Fatal(err)

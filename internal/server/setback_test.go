@@ -194,7 +194,7 @@ func TestIdleClusterSavesNoWatermarks(t *testing.T) {
 		r.kill(m)
 		var saved atomic.Int32
 		m.hook = func(op simdisk.Op) *simdisk.Fault {
-			if op.Kind == simdisk.OpCreate && strings.Contains(op.Name, datadir.MarksFile) {
+			if op.Kind == simdisk.OpCreate && strings.Contains(op.Name, datadir.WatermarksFile) {
 				saved.Add(1)
 			}
 			return nil
@@ -229,7 +229,7 @@ func TestDamagedLastCopyIsKeptWhenItsTermWasUsedAgain(t *testing.T) {
 		r.awaitDisk(away, whole, "acknowledged writes may be lost")
 
 		r.kill(whole) // the verdict is saved
-		whole.flipAt(rackDir+"/"+datadir.MarksFile, 40)
+		whole.flipAt(rackDir+"/"+datadir.WatermarksFile, 40)
 		r.start(whole)
 		r.awaitDisk(away, whole, "acknowledged writes may be lost")
 		if time.Sleep(10 * time.Second); whole.ready() || whole.hasSetAside() {
@@ -244,7 +244,7 @@ func TestStoreThatCannotBeComparedIsKept(t *testing.T) {
 		m := r.roles()[1]
 		id := m.node().ID()
 		r.kill(m)
-		m.flipAt(rackDir+"/"+datadir.MarksFile, 40)
+		m.flipAt(rackDir+"/"+datadir.WatermarksFile, 40)
 		r.restartDamaged(m)
 		r.awaitWhole()
 		kept := rackStore + "/kept-" + id

@@ -60,7 +60,7 @@ func TestDamagedVotesHealWithoutACommand(t *testing.T) {
 	c.MustWrite("k", 20, c.Nodes...)
 	victim := c.Follower()
 	harness.Eventually(t, harness.ReadyTimeout, "the node remembers its cluster", func() error {
-		_, err := os.Stat(filepath.Join(victim.Data, datadir.MarksFile))
+		_, err := os.Stat(filepath.Join(victim.Data, datadir.WatermarksFile))
 		return err
 	})
 	victim.Kill()

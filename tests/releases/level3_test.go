@@ -29,7 +29,7 @@ type levelThree struct {
 	Renewed, Younger string
 	Rights           string // of etcd's role and its user
 	// Marks has, for each directory, the watermarks that it remembers by the ids of the nodes.
-	Marks map[string]map[string]datadir.Mark
+	Marks map[string]map[string]datadir.Watermark
 }
 
 const (
@@ -113,11 +113,11 @@ func (three *levelThree) noteWatermarks(t *testing.T, nodes []*node) {
 	if time.Now().UnixMilli() >= three.BriefEnds {
 		t.Fatal("a field has expired too early; record the release again")
 	}
-	three.Marks = map[string]map[string]datadir.Mark{}
+	three.Marks = map[string]map[string]datadir.Watermark{}
 	for _, n := range nodes {
 		text, err := os.ReadFile(filepath.Join(n.dir, "marks"))
 		line, _, _ := strings.Cut(string(text), "\n")
-		var file struct{ Of map[string]datadir.Mark }
+		var file struct{ Of map[string]datadir.Watermark }
 		must(t, errors.Join(err, json.Unmarshal([]byte(line), &file)))
 		three.Marks[filepath.Base(n.dir)] = file.Of
 	}
@@ -175,7 +175,7 @@ func timeLeft(t *testing.T, c *redis.Client, lease string) int64 {
 func (three *levelThree) wantWatermarks(t *testing.T, nodes []*node) {
 	t.Helper()
 	for _, n := range nodes {
-		marks, err := datadir.ReadMarks(vfs.OS(), n.dir)
+		marks, err := datadir.ReadWatermarks(vfs.OS(), n.dir)
 		if want := three.Marks[filepath.Base(n.dir)]; err != nil || len(want) != len(nodes) || !maps.Equal(marks.Of, want) {
 			t.Errorf("%s has the watermarks %v, %v; want %v", n.dir, marks.Of, err, want)
 		}

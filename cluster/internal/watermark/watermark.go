@@ -45,7 +45,7 @@ func (e Entry) Abandons(other Entry) bool {
 	return other.compare(e) > 0 && other.Time != 0 && other.Time < e.Time
 }
 
-// Set is datadir.Marks with the times of the entries.
+// Set is datadir.Watermarks with the times of the entries.
 type Set struct {
 	ClusterID string           `json:"cluster_id"`
 	Of        map[string]Entry `json:"of"`

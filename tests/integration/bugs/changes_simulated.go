@@ -15,7 +15,7 @@ var checkerChanges = []change{
 	}},
 	// A node that has not applied its log again takes that for a rollback, and gives up its data.
 	{"restart-is-set-back", simulation, `keeps its id`, edits{
-		{"cluster/heal_watermarks.go", `g.lastApplied().Max(datadir.Mark{Term: term, Index: index})`, `g.lastApplied().Max(datadir.Mark{Term: 0 * term, Index: 0 * index})`},
+		{"cluster/heal_watermarks.go", `g.lastApplied().Max(datadir.Watermark{Term: term, Index: index})`, `g.lastApplied().Max(datadir.Watermark{Term: 0 * term, Index: 0 * index})`},
 	}},
 	// A node that leads again trusts what it knew of the receipts, and runs a write twice.
 	{"ledger-survives", simulation, `only once|answers`, edits{

@@ -57,8 +57,8 @@ func setBack(c *harness.Cluster, n *harness.Node) error {
 	n.Start()
 	noticed := func() bool {
 		for _, other := range c.Others(n) {
-			marks, _ := datadir.ReadMarks(vfs.OS(), other.Data) // no file, no watermark
-			if marks.Of[copied.RaftID].Compare(datadir.Mark{Term: copied.LastTerm, Index: copied.Last}) <= 0 {
+			marks, _ := datadir.ReadWatermarks(vfs.OS(), other.Data) // no file, no watermark
+			if marks.Of[copied.RaftID].Compare(datadir.Watermark{Term: copied.LastTerm, Index: copied.Last}) <= 0 {
 				return false
 			}
 		}

@@ -94,12 +94,12 @@ func setBack(m *machine) {
 		return
 	}
 	id, i := m.nodeID(), slices.IndexFunc(own.Nodes, func(st cluster.Status) bool { return st.ID == m.name })
-	beyond := datadir.Mark{Term: own.Nodes[i].Term, Index: own.Nodes[i].Applied + 10} // a few entries may be in flight
+	beyond := datadir.Watermark{Term: own.Nodes[i].Term, Index: own.Nodes[i].Applied + 10} // a few entries may be in flight
 	err := poll(20*time.Second, func() (err error) {
 		for _, other := range m.w.machines {
 			var disk *simdisk.Mem
 			other.locked(func() { disk = other.disk.CrashClone(rand.New(rand.NewPCG(1, 0))) })
-			if marks, _ := datadir.ReadMarks(disk, dataDir); other != m && marks.Of[id].Compare(beyond) <= 0 { // no file, no watermark
+			if marks, _ := datadir.ReadWatermarks(disk, dataDir); other != m && marks.Of[id].Compare(beyond) <= 0 { // no file, no watermark
 				err = errors.New("it would not notice")
 			}
 		}
