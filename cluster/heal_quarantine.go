@@ -49,7 +49,7 @@ type quarantine struct {
 
 // quarantineCause is why a node takes no part in its cluster.
 type quarantineCause struct {
-	fault        datadir.Fault // SetBack or LastCopy
+	fault        datadir.Fault // RolledBack or LastCopy
 	detail       string
 	since        time.Time
 	knownMembers []string // see noteRollback
@@ -57,8 +57,8 @@ type quarantineCause struct {
 
 // load continues the quarantine that an earlier process has saved.
 func (q *quarantine) load() {
-	if evidence := q.identity.Get().SetBack; evidence != "" {
-		q.cause.Store(&quarantineCause{fault: datadir.SetBack, detail: evidence, since: time.Now()})
+	if evidence := q.identity.Get().RolledBack; evidence != "" {
+		q.cause.Store(&quarantineCause{fault: datadir.RolledBack, detail: evidence, since: time.Now()})
 	}
 }
 
@@ -93,12 +93,12 @@ func (q *quarantine) noteRollback(term uint64, evidence string, knownMembers []s
 	if readmission := q.identity.Get().Pardon; readmission != nil && term < readmission.Term {
 		return
 	}
-	first := q.cause.CompareAndSwap(nil, &quarantineCause{datadir.SetBack, evidence, time.Now(), knownMembers})
+	first := q.cause.CompareAndSwap(nil, &quarantineCause{datadir.RolledBack, evidence, time.Now(), knownMembers})
 	if !first {
 		return
 	}
 	q.log.Error("the data directory was rolled back to an earlier state; this node is in quarantine until it has the current data", "evidence", evidence)
-	if err := q.identity.Update(func(id *datadir.Identity) error { id.SetBack, id.Witnesses = evidence, knownMembers; return nil }); err != nil {
+	if err := q.identity.Update(func(id *datadir.Identity) error { id.RolledBack, id.Witnesses = evidence, knownMembers; return nil }); err != nil {
 		q.log.Warn("cannot save that the data directory was rolled back", "error", err)
 	}
 	q.wake.Notify()
@@ -121,7 +121,7 @@ func (q *quarantine) saveReadmission(readmission *datadir.Pardon) error {
 	if err := q.stable.SetTerm(max(readmission.Term, q.stable.Term())); err != nil {
 		return err
 	}
-	return q.identity.Update(func(id *datadir.Identity) error { id.SetBack, id.Pardon = "", readmission; return nil })
+	return q.identity.Update(func(id *datadir.Identity) error { id.RolledBack, id.Pardon = "", readmission; return nil })
 }
 
 // lift ends the quarantine.
@@ -176,7 +176,7 @@ func (n *Node) reviewReadmission(ctx context.Context) {
 	if _, _, _, led := n.group.Leader(); led || !n.group.quarantine.onProbation(n.group.lastApplied()) {
 		return
 	}
-	old, d := n.identity.Get().Pardon, n.survey(ctx, triage.Case{Node: triage.Member{ID: n.ID(), Fault: datadir.SetBack}})
+	old, d := n.identity.Get().Pardon, n.survey(ctx, triage.Case{Node: triage.Member{ID: n.ID(), Fault: datadir.RolledBack}})
 	if d.Action != triage.Resume {
 		n.noteStep(d.Step)
 		return
@@ -200,7 +200,7 @@ func (n *Node) outdated(from string, req outdatedRequest, a *answerHead) error {
 	// With the cluster id, the node would take part. So one write saves both.
 	return n.identity.Update(func(id *datadir.Identity) error {
 		if id.ClusterID == "" {
-			id.ClusterID, id.Prepared, id.SetBack = req.ClusterID, nil, req.Reason
+			id.ClusterID, id.Prepared, id.RolledBack = req.ClusterID, nil, req.Reason
 		}
 		return nil
 	})

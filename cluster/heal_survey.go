@@ -132,7 +132,7 @@ func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
 		remembered = append(remembered, n.runningMembers()...)
 	}
 	remembered = slices.Compact(slices.Sorted(slices.Values(remembered)))
-	if own := answers[n.ID()]; own != nil && own.Log != nil && n.identity.Get().SetBack != "" { // whoever has named them may not answer next time
+	if own := answers[n.ID()]; own != nil && own.Log != nil && n.identity.Get().RolledBack != "" { // whoever has named them may not answer next time
 		_ = n.identity.Update(func(id *datadir.Identity) error { id.Witnesses = remembered; return nil }) // the next round tries again
 	}
 	for _, id := range remembered {
@@ -153,7 +153,7 @@ func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
 			m.Writes = n.compareLogs(ctx, chosen, best, a.Log)
 			m.Alone = slices.Equal(a.Log.Voters, []string{id}) && a.Log.End != best.End
 			if a.Log.Readmitted && m.Fault != datadir.LastCopy {
-				m.Fault = datadir.SetBack
+				m.Fault = datadir.RolledBack
 			}
 		}
 		c.Members = append(c.Members, m)
@@ -171,7 +171,7 @@ const listenTime = 2 * time.Second
 // addUnknownMembers says where a directory that was marked as restored looks for members that have
 // joined after its snapshot.
 func (n *Node) addUnknownMembers(ctx context.Context, c *triage.Case) {
-	c.Named = restored.Members(n.identity.Get().SetBack)
+	c.Named = restored.Members(n.identity.Get().RolledBack)
 	tried := n.gossip.Tried()
 	if c.Named == nil {
 		listed, _ := n.gossip.SilentInLists(ctx, n.cfg.Join) // Silent has the names that cannot be resolved

@@ -42,7 +42,7 @@ func (p withoutWatermarks) Call(ctx context.Context, addr string, ch Channel, re
 }
 
 // A virtual machine is set back to the snapshot from before its upgrade, with the old program.
-func TestMachineThatWasSetBackToAnEarlierReleaseLosesNoWrite(t *testing.T) {
+func TestMachineThatWasRolledBackToAnEarlierReleaseLosesNoWrite(t *testing.T) {
 	t.Parallel()
 	clustertest.InVirtualTime(t, func(t *testing.T) {
 		l := holding("n1")

@@ -410,11 +410,11 @@ func TestBackupIsNotReplacedByAnotherHistory(t *testing.T) {
 	}
 }
 
-// TestBackupIsNotReplacedByAStoreThatWasSetBack: somebody made a new cluster from an old copy of a
-// node's directory. Before this was fixed, a backup of the new cluster replaced the newest backup
+// TestBackupIsNotReplacedByAStoreThatWasRolledBack: somebody made a new cluster from an old copy of
+// a node's directory. Before this was fixed, a backup of the new cluster replaced the newest backup
 // of the old cluster, and the writes since the copy were lost. The term does not always tell the
 // two clusters apart, because it can be the same in both.
-func TestBackupIsNotReplacedByAStoreThatWasSetBack(t *testing.T) {
+func TestBackupIsNotReplacedByAStoreThatWasRolledBack(t *testing.T) {
 	fs := simdisk.NewMem()
 	add := func(dir string, from, to, term uint64) error {
 		t.Helper()

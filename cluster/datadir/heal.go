@@ -29,9 +29,9 @@ type Fault string
 
 // The faults.
 const (
-	Damaged Fault = "damaged"  // a checksum is wrong, or a file is missing
-	SetBack Fault = "set-back" // the directory is older than its own past
-	Empty   Fault = "empty"    // the directory of a member has no data
+	Damaged    Fault = "damaged"  // a checksum is wrong, or a file is missing
+	RolledBack Fault = "set-back" // the directory is older than its own past
+	Empty      Fault = "empty"    // the directory of a member has no data
 	// LastCopy is never healed: the directory has committed entries that the cluster lacks.
 	LastCopy Fault = "last-copy"
 )

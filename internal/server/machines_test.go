@@ -89,7 +89,7 @@ var rackSample = []string{
 	"TestUnknownWriteIsNotAppliedLater",
 	"TestGracefulStopHandsLeadershipOver",
 	"TestNewUserLogsInAtANodeThatLags",
-	"TestNodeThatWasSetBackLosesNoWrite",
+	"TestNodeThatWasRolledBackLosesNoWrite",
 	"TestSnapshotsOfAllVolumesComeBackWithTheNewest",
 	"TestLastCopyIsKeptAndRaisesTheAlarm",
 	"TestJobThatItsClientHasDoesNotReturn",

@@ -23,7 +23,7 @@ func (m *rackMachine) restore(snapshot *simdisk.Mem, members ...string) {
 	m.disk = snapshot
 	identity, err := datadir.OpenIdentity(m.disk, rackDir, "")
 	if err == nil {
-		err = identity.Update(func(id *datadir.Identity) error { id.SetBack = restored.Declare(members); return nil })
+		err = identity.Update(func(id *datadir.Identity) error { id.RolledBack = restored.Declare(members); return nil })
 	}
 	if err != nil {
 		m.rack.t.Fatal(err)

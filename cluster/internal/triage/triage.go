@@ -152,7 +152,9 @@ func (c *Case) outage() (step Step, stuck bool) {
 }
 
 // copies reports whether a member can copy the chosen log from a node without a vote.
-func (c *Case) copies(m Member) bool { return c.Source != "" && m.Fault == datadir.SetBack && m.Voter }
+func (c *Case) copies(m Member) bool {
+	return c.Source != "" && m.Fault == datadir.RolledBack && m.Voter
+}
 
 // copying returns the step while only nodes without a vote have the chosen log.
 func (c *Case) copying() Step {
@@ -279,11 +281,11 @@ func spare(m Member) bool  { return good(m) && !m.Voter && !m.Replica }
 func mayLoseWrites(m Member) bool { return m.Writes != Contained && m.Fault != datadir.LastCopy }
 
 // resumes reports whether a member could vote again under its id.
-func resumes(m Member) bool { return m.Fault == datadir.SetBack && m.Voter && !m.Alone }
+func resumes(m Member) bool { return m.Fault == datadir.RolledBack && m.Voter && !m.Alone }
 
 // opens reports whether a member's directory is whole, although it may be old.
 func opens(m Member) bool {
-	return good(m) || m.Fault == datadir.SetBack || m.Fault == datadir.LastCopy
+	return good(m) || m.Fault == datadir.RolledBack || m.Fault == datadir.LastCopy
 }
 
 // isMajority reports whether the voters that answer and have a property are a majority.

@@ -16,7 +16,7 @@ const (
 	sound    state = iota
 	damaged        // it runs, and votes
 	unopened       // it cannot open its store, so nobody knows its log
-	setBack
+	rollBack
 	lastCopy
 	emptied // a new node runs under its name
 	down
@@ -88,11 +88,11 @@ func (w *model) elect() int {
 }
 
 func (w *model) caseOf(node, leader int) Case {
-	faults := [states]datadir.Fault{damaged: datadir.Damaged, unopened: datadir.Damaged, setBack: datadir.SetBack, lastCopy: datadir.LastCopy}
-	chosen := w.longest(func(m machine) bool { return m.votes() || m.state == setBack && leader < 0 })
+	faults := [states]datadir.Fault{damaged: datadir.Damaged, unopened: datadir.Damaged, rollBack: datadir.RolledBack, lastCopy: datadir.LastCopy}
+	chosen := w.longest(func(m machine) bool { return m.votes() || m.state == rollBack && leader < 0 })
 	c := Case{Members: make([]Member, 0, len(w.machines))}
 	for i, m := range w.machines {
-		hasLog := m.votes() || m.state == setBack
+		hasLog := m.votes() || m.state == rollBack
 		if leader < 0 && hasLog && m.writes > chosen {
 			chosen, c.Source = m.writes, name(i)
 		}
@@ -181,7 +181,7 @@ func (w *model) heal(i, leader int, step Step) {
 
 func (w *model) copyLog(i int, source machine) {
 	m := &w.machines[i]
-	if w.manual || m.state != setBack || m.writes >= source.writes {
+	if w.manual || m.state != rollBack || m.writes >= source.writes {
 		w.t.Fatalf("%v: %s replaces its log, but should not", w.begin, name(i))
 	}
 	m.writes = source.writes
@@ -189,13 +189,13 @@ func (w *model) copyLog(i int, source machine) {
 
 // resume lets all voters that were set back vote. Their floor lets only the longest log win.
 func (w *model) resume(i int) {
-	may := func(m machine) bool { return m.votes() || m.state == setBack }
+	may := func(m machine) bool { return m.votes() || m.state == rollBack }
 	floor := w.longest(may)
 	if w.manual || !w.isMajority(may) || w.count(func(m machine) bool { return m.state != lastCopy && (!may(m) || m.writes > floor) }) > 0 {
 		w.t.Fatalf("%v: %s votes again, although a write may be lost, or a person should decide", w.begin, name(i))
 	}
 	for k, m := range w.machines {
-		if m.voter && m.state == setBack {
+		if m.voter && m.state == rollBack {
 			w.machines[k].state = sound
 		}
 	}
@@ -210,7 +210,7 @@ func (w *model) obey(i int, step Step) bool {
 	case step.Command == salvage: // a new cluster, from what can be read
 		w.machines = []machine{{sound, 1, true}}
 	case step.Command == recovering: // it needs a directory that opens, and refuses a majority that votes
-		if leader >= 0 && w.machines[leader].state == sound || w.count(func(m machine) bool { return m.state == sound || m.state == setBack || m.state == lastCopy }) == 0 {
+		if leader >= 0 && w.machines[leader].state == sound || w.count(func(m machine) bool { return m.state == sound || m.state == rollBack || m.state == lastCopy }) == 0 {
 			return false
 		}
 		w.machines = []machine{{sound, 1, true}}

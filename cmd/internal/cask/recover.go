@@ -235,8 +235,8 @@ func (r *recoveryResult) WriteText(w io.Writer) error {
 		say("not used  %s: node %s, log to entry %d (term %d)", o.Dir, o.NodeID, o.Last, o.LastTerm)
 	}
 	say("")
-	setBack := c.Sidelined || slices.ContainsFunc(r.Others, func(o *datadir.Recovery) bool { return o.Sidelined })
-	if setBack {
+	rolledBack := c.Sidelined || slices.ContainsFunc(r.Others, func(o *datadir.Recovery) bool { return o.Sidelined })
+	if rolledBack {
 		say("Directories were rolled back. Lost: every write after entry %d. Keep the other directories.", c.Last)
 	}
 	if len(r.Lost) > 0 {
@@ -260,7 +260,7 @@ func (r *recoveryResult) WriteText(w io.Writer) error {
 		if len(r.Lost) > 0 {
 			say("- If the directory of %s survived after all, copy it here and name it too: it may have later writes.", strings.Join(r.Lost, " or "))
 		}
-		if len(r.Lost) == 0 && setBack {
+		if len(r.Lost) == 0 && rolledBack {
 			say("- No voter is lost. Start all nodes first: they need a recovery only if their status asks for it.")
 		}
 		say("- Make sure that the lost nodes stay lost.")

@@ -94,10 +94,10 @@ func markRestored(on *cli.Computer, dir string, members []string) (r marked, err
 			return fmt.Errorf("%s belongs to node %s, which --members lacks: name all current members", dir, id.Name)
 		}
 		r = marked{Dir: dir, NodeID: id.Name, ClusterID: id.ClusterID}
-		if id.SetBack == "" {
+		if id.RolledBack == "" {
 			id.Witnesses = nil // members at the time of an earlier restore, which may have left
 		}
-		id.SetBack = restored.Declare(members)
+		id.RolledBack = restored.Declare(members)
 		return id.Refuse(dir)
 	})
 	return r, err

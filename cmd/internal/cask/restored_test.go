@@ -67,7 +67,7 @@ func TestMarkRestoredChecksAndStoresTheMembers(t *testing.T) {
 	run(t, 0, mark+"n1,n2", "as restored")
 	identity, err := datadir.OpenIdentity(vfs.OS(), dir, "")
 	must(t, err)
-	if got := restored.Members(identity.Get().SetBack); !slices.Equal(got, []string{"n1", "n2"}) {
+	if got := restored.Members(identity.Get().RolledBack); !slices.Equal(got, []string{"n1", "n2"}) {
 		t.Errorf("the node would wait for %q", got)
 	}
 }

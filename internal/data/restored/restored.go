@@ -4,7 +4,8 @@ package restored
 
 import "strings"
 
-// Evidence is the datadir.Identity.SetBack of such a directory. It is stored, so it must not change.
+// Evidence is the datadir.Identity.RolledBack of such a directory. It is stored, so it must not
+// change.
 const Evidence = "an operator has marked it as restored"
 
 // withMembers begins a declaration that names all current members. It is stored too.

@@ -29,7 +29,7 @@ func (c diskCollector) Collect(to chan<- prometheus.Metric) {
 		}
 	}
 	for member, disk := range disks {
-		for _, fault := range []datadir.Fault{datadir.Damaged, datadir.SetBack, datadir.Empty, datadir.LastCopy} {
+		for _, fault := range []datadir.Fault{datadir.Damaged, datadir.RolledBack, datadir.Empty, datadir.LastCopy} {
 			to <- prometheus.MustNewConstMetric(faults, prometheus.GaugeValue, Truth(disk.Troubled() && disk.Fault == fault), member, string(fault))
 		}
 		for _, stage := range []cluster.Stage{cluster.StageWaiting, cluster.StageCopying, cluster.StageManual, cluster.StageHealed} {

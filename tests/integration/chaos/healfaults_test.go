@@ -32,7 +32,7 @@ func directoryFault(c *harness.Cluster) fault {
 		case 1:
 			n.RemoveData()
 		case 2:
-			err = setBack(c, n)
+			err = rollBack(c, n)
 		}
 		if err != nil {
 			f.t.Error(err)
@@ -43,9 +43,9 @@ func directoryFault(c *harness.Cluster) fault {
 	}}
 }
 
-// setBack copies the directory of a stopped node, and lets the node run until all others have saved
-// a later watermark of it. Then it stops the node, and puts the copy in place.
-func setBack(c *harness.Cluster, n *harness.Node) error {
+// rollBack copies the directory of a stopped node, and lets the node run until all others have
+// saved a later watermark of it. Then it stops the node, and puts the copy in place.
+func rollBack(c *harness.Cluster, n *harness.Node) error {
 	before := filepath.Join(c.T.TempDir(), "before")
 	if err := os.CopyFS(before, os.DirFS(n.Data)); err != nil {
 		return err

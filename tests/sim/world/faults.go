@@ -92,7 +92,7 @@ var faults = []fault{
 	{name: "reads fail now and then", needsExact: true, strike: failReadsNowAndThen},
 	{name: "unreadable file", voters: 3, spreads: true, needsExact: true, strike: spoil(makeUnreadable, (*machine).mayBeDamaged)},
 	{name: "lost disk", voters: 3, spreads: true, strike: loseDisk},
-	{name: "directory set back", voters: 3, spreads: true, strike: spoil(setBack, nil)},
+	{name: "directory set back", voters: 3, spreads: true, strike: spoil(rollBack, nil)},
 	{name: "damaged file", voters: 3, spreads: true, strike: spoil(damageFile, (*machine).mayBeDamaged)},
 	{name: "two bad disks", voters: 3, spreads: true, strike: spoil(twoBadDisks, (*machine).mayShareDamage)},
 	{name: "empty disk", voters: 3, spreads: true, strike: spoil(emptyDisk, (*machine).isSoonReplaced)},

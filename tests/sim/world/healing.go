@@ -84,9 +84,9 @@ func (m *machine) whole() error {
 	return m.w.ready([]*machine{m})
 }
 
-// setBack copies the disk of a running node, and puts the copy back later. It keeps to the
+// rollBack copies the disk of a running node, and puts the copy back later. It keeps to the
 // guarantee: the other nodes have saved a watermark from after the copy.
-func setBack(m *machine) {
+func rollBack(m *machine) {
 	var copied *simdisk.Mem
 	m.locked(func() { copied = m.disk.CrashClone(rand.New(rand.NewPCG(rand.Uint64(), 0))) })
 	var own cluster.ClusterStatus
@@ -115,7 +115,7 @@ func setBack(m *machine) {
 // putBack restarts the node from a copy of its disk.
 func (m *machine) putBack(copied *simdisk.Mem) {
 	m.w.note("", "%s is set back", m.name)
-	m.w.reach(wasSetBack)
+	m.w.reach(wasRolledBack)
 	m.w.samples.began.Add(1)
 	up := m.down(false)
 	m.locked(func() { m.replaceDiskLocked(copied) })

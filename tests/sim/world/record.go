@@ -35,7 +35,7 @@ const (
 	levelRaised       = "the feature level rose"
 	diedVoting        = "the power failed while a node voted"
 	healed            = "a node healed its disk"
-	wasSetBack        = "a directory was set back"
+	wasRolledBack     = "a directory was set back"
 	twoHealed         = "a damaged node healed beside a second bad disk"
 	adviceFollowed    = "the operator recovered a cluster as its status advised"
 	holderExcused     = "a holder gave up in an outage"
@@ -58,7 +58,7 @@ const (
 
 var rareStates = []string{
 	snapshotInstalled, snapshotBeatLog, receiptUsed, longAcrossTerms, longHoldsOthers, merged, diskWasFull, stoppedByItself, unknownOutcome,
-	votersChanged, longOutage, levelRaised, diedVoting, healed, wasSetBack, holderExcused, historyGone,
+	votersChanged, longOutage, levelRaised, diedVoting, healed, wasRolledBack, holderExcused, historyGone,
 	rotHealed, diedFounding, foundingCut, oldNodeBack, memoryWasFull,
 	flushedPastNode, doubtExplained, rolledBack, refusedAtLimit, replayedCompacted,
 	stoppedDegraded, grewFromOne, rolledOut,

@@ -58,7 +58,7 @@ func (m *machine) markRestored(snapshot *simdisk.Mem) *simdisk.Mem {
 	return on.afterPowerCut().disks[m.name]
 }
 
-// restoreDeclared is setBack for an operator who declares it, so nobody has to notice.
+// restoreDeclared is rollBack for an operator who declares it, so nobody has to notice.
 func restoreDeclared(m *machine) {
 	snapshot := m.markRestored(m.crash().disk)
 	time.Sleep(upTo(5 * time.Second))

@@ -27,7 +27,7 @@ func (r *rack) mustNotLead(machines ...*rackMachine) {
 	}
 }
 
-func TestNodeThatWasSetBackLosesNoWrite(t *testing.T) {
+func TestNodeThatWasRolledBackLosesNoWrite(t *testing.T) {
 	t.Parallel()
 	for name, restoredRole := range map[string]int{"follower": 1, "leader": 0} {
 		t.Run(name, func(t *testing.T) {
@@ -55,7 +55,7 @@ func TestNodeThatWasSetBackLosesNoWrite(t *testing.T) {
 
 // The node has forgotten its votes too, so it is not enough that the leader sends the entries
 // again.
-func TestNodeThatWasSetBackBesideALeaderComesBackAsANewOne(t *testing.T) {
+func TestNodeThatWasRolledBackBesideALeaderComesBackAsANewOne(t *testing.T) {
 	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
 		restored := r.roles()[1]
@@ -66,7 +66,7 @@ func TestNodeThatWasSetBackBesideALeaderComesBackAsANewOne(t *testing.T) {
 		r.start(restored)
 		r.awaitWhole()
 		st := restored.node().Status(r.t.Context())
-		if st.RaftID == id || st.Disk == nil || st.Disk.Fault != datadir.SetBack {
+		if st.RaftID == id || st.Disk == nil || st.Disk.Fault != datadir.RolledBack {
 			r.t.Errorf("it goes on as %s, with %+v", st.RaftID, st.Disk)
 		}
 		r.mustHave("tick", "4")
@@ -169,7 +169,7 @@ func TestLastCopyIsKeptAndRaisesTheAlarm(t *testing.T) {
 		r.kill(whole) // the alarm outlasts a restart, also of a node that was set back too
 		identity, err := datadir.OpenIdentity(whole.disk, rackDir, "")
 		if err == nil {
-			err = identity.Update(func(id *datadir.Identity) error { id.SetBack = "a peer remembers more"; return nil })
+			err = identity.Update(func(id *datadir.Identity) error { id.RolledBack = "a peer remembers more"; return nil })
 		}
 		if err != nil {
 			r.t.Fatal(err)
@@ -274,7 +274,7 @@ func (r *rack) add() *rackMachine {
 	return m
 }
 
-func TestNodeThatKnowsItWasSetBackDoesNotLeadAlone(t *testing.T) {
+func TestNodeThatKnowsItWasRolledBackDoesNotLeadAlone(t *testing.T) {
 	t.Parallel()
 	withRack(t, 1, nil, func(r *rack) {
 		first := r.machines[0]
@@ -369,9 +369,9 @@ func TestRestoreWaitsForAStandbyThatMayHaveMore(t *testing.T) {
 	})
 }
 
-// setBackUnnoticed writes "order" without one node, and sets another one back before anybody has
+// rollBackUnnoticed writes "order" without one node, and sets another one back before anybody has
 // its new watermark. Only the leader still runs afterwards.
-func (r *rack) setBackUnnoticed() (whole, restored, away *rackMachine) {
+func (r *rack) rollBackUnnoticed() (whole, restored, away *rackMachine) {
 	roles := r.roles()
 	whole, restored, away = roles[0], roles[1], roles[2]
 	r.kill(away)
@@ -400,7 +400,7 @@ func (r *rack) refuseCalls(from *rackMachine) (heal func()) {
 func TestRollbackLosesNoWriteThatAVoterWhichCannotCallHasApplied(t *testing.T) {
 	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
-		whole, restored, away := r.setBackUnnoticed()
+		whole, restored, away := r.rollBackUnnoticed()
 		heal := r.refuseCalls(whole)
 		r.start(restored, away)
 		r.mustNotLead(restored, away)
@@ -414,7 +414,7 @@ func TestRollbackLosesNoWriteThatAVoterWhichCannotCallHasApplied(t *testing.T) {
 func TestRollbackLosesNoWriteIfAnOutageInterruptsTheElection(t *testing.T) {
 	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
-		whole, restored, away := r.setBackUnnoticed()
+		whole, restored, away := r.rollBackUnnoticed()
 		r.kill(whole) // it forgets that the write is committed
 		heal := r.refuseCalls(whole)
 		r.start(whole, restored, away)
