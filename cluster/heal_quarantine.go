@@ -21,7 +21,7 @@ import (
 // depends on no watermark and no timing.
 //
 // If too few voters are left for that, the cluster waits. There is one way out without a person,
-// readmission (datadir.Pardon), by which a cluster comes back from snapshots of all its volumes.
+// datadir.Readmission, by which a cluster comes back from snapshots of all its volumes.
 // The node asks every member that anybody remembers (heal_survey.go). If all of them answer, and
 // the most advanced log of a voter contains all other logs, the node goes on under its old id, on
 // two conditions. (If a node without a vote is ahead, a voter first copies its log: heal_fetch.go.)
@@ -90,7 +90,7 @@ func (q *quarantine) noteRollback(term uint64, evidence string, knownMembers []s
 		}
 		return
 	}
-	if readmission := q.identity.Get().Pardon; readmission != nil && term < readmission.Term {
+	if readmission := q.identity.Get().Readmission; readmission != nil && term < readmission.Term {
 		return
 	}
 	first := q.cause.CompareAndSwap(nil, &quarantineCause{datadir.RolledBack, evidence, time.Now(), knownMembers})
@@ -117,11 +117,11 @@ func (q *quarantine) noteLastCopy(evidence string) {
 
 // saveReadmission moves this node to the term of a readmission, and saves the readmission. raft
 // must not run meanwhile. The quarantine lasts until lift.
-func (q *quarantine) saveReadmission(readmission *datadir.Pardon) error {
+func (q *quarantine) saveReadmission(readmission *datadir.Readmission) error {
 	if err := q.stable.SetTerm(max(readmission.Term, q.stable.Term())); err != nil {
 		return err
 	}
-	return q.identity.Update(func(id *datadir.Identity) error { id.RolledBack, id.Pardon = "", readmission; return nil })
+	return q.identity.Update(func(id *datadir.Identity) error { id.RolledBack, id.Readmission = "", readmission; return nil })
 }
 
 // lift ends the quarantine.
@@ -132,14 +132,14 @@ func (q *quarantine) mayElect(last datadir.Watermark) bool {
 	if q.takesPart() != nil {
 		return false
 	}
-	readmission := q.identity.Get().Pardon
+	readmission := q.identity.Get().Readmission
 	return readmission == nil || last.Compare(readmission.Floor) >= 0
 }
 
 // onProbation reports whether this node has a readmission, and no leader has brought it up to date
 // since. The argument is the node's last applied entry.
 func (q *quarantine) onProbation(applied datadir.Watermark) bool {
-	readmission := q.identity.Get().Pardon
+	readmission := q.identity.Get().Readmission
 	return readmission != nil && applied.Term < readmission.Term
 }
 
@@ -176,15 +176,15 @@ func (n *Node) reviewReadmission(ctx context.Context) {
 	if _, _, _, led := n.group.Leader(); led || !n.group.quarantine.onProbation(n.group.lastApplied()) {
 		return
 	}
-	old, d := n.identity.Get().Pardon, n.survey(ctx, triage.Case{Node: triage.Member{ID: n.ID(), Fault: datadir.RolledBack}})
+	old, d := n.identity.Get().Readmission, n.survey(ctx, triage.Case{Node: triage.Member{ID: n.ID(), Fault: datadir.RolledBack}})
 	if d.Action != triage.Resume {
 		n.noteStep(d.Step)
 		return
 	}
 	n.step.Store(nil)
 	if d.readmission.Floor.Compare(old.Floor) < 0 {
-		lower := &datadir.Pardon{Floor: d.readmission.Floor, Term: old.Term}
-		_ = n.identity.Update(func(id *datadir.Identity) error { id.Pardon = lower; return nil }) // the next round tries again
+		lower := &datadir.Readmission{Floor: d.readmission.Floor, Term: old.Term}
+		_ = n.identity.Update(func(id *datadir.Identity) error { id.Readmission = lower; return nil }) // the next round tries again
 	}
 }
 

@@ -49,7 +49,7 @@ type skips struct {
 
 // loadSkipDue reads what saveSkipDue has saved for the present readmission.
 func (g *Group) loadSkipDue() error {
-	readmission := g.identity.Get().Pardon
+	readmission := g.identity.Get().Readmission
 	if readmission == nil {
 		return nil
 	}

@@ -218,7 +218,7 @@ func (o *offline) inspect() (*Recovery, error) {
 		Dir: o.dir, NodeID: id.Name, RaftID: id.ID, ClusterID: id.ClusterID, Applied: st.applied, AppliedTerm: st.appliedTerm,
 		First: st.first, Last: st.last, LastTerm: st.lastTerm, Snapshot: st.snapshot, Term: st.term,
 		Keys: o.store.CountKeys().Visible, Removed: id.Removed, Interrupted: id.Recovering,
-		Sidelined: id.RolledBack != "" || id.LastCopy || id.Pardon != nil && st.appliedTerm < id.Pardon.Term,
+		Sidelined: id.RolledBack != "" || id.LastCopy || id.Readmission != nil && st.appliedTerm < id.Readmission.Term,
 	}
 	if r.Last < r.Snapshot {
 		r.Last = r.Snapshot
@@ -252,7 +252,7 @@ func (o *offline) foundCluster(r *Recovery) error {
 		}
 		id.ClusterID, id.Prepared, id.Recovering, id.Started = r.ClusterID, nil, true, true
 		id.Removed, id.Joined = false, false
-		id.RolledBack, id.Witnesses, id.Pardon, id.LastCopy, id.Healing = "", nil, nil, false, nil // files that were set aside stay
+		id.RolledBack, id.Witnesses, id.Readmission, id.LastCopy, id.Healing = "", nil, nil, false, nil // files that were set aside stay
 		return nil
 	})
 	if err != nil {

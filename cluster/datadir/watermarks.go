@@ -44,8 +44,8 @@ type Watermarks struct {
 	Start uint32 `json:"start,omitempty"`
 }
 
-// Pardon lets a node that was set back go on under its id.
-type Pardon struct {
+// Readmission lets a node that was set back go on under its id.
+type Readmission struct {
 	// Floor is the end of the most advanced log among the voters. The node helps to elect no
 	// candidate whose log ends earlier.
 	Floor Watermark `json:"floor"`
