@@ -44,8 +44,9 @@ type Recovery struct {
 	RaftID   string   `json:"raft_id"`
 	VoterIDs []string `json:"voter_ids"`
 	Removed  bool     `json:"removed"` // an operator removed the node, so its data lacks all later writes
-	// Sidelined: the node was set back, or has a last copy, so a majority cannot count on its vote.
-	Sidelined bool `json:"sidelined"`
+	// Quarantined: the node was set back, or has a last copy, so a majority cannot count on its
+	// vote.
+	Quarantined bool `json:"sidelined"`
 	// Interrupted: a recovery of this directory was started and not finished.
 	Interrupted bool `json:"interrupted"`
 }
@@ -218,7 +219,7 @@ func (o *offline) inspect() (*Recovery, error) {
 		Dir: o.dir, NodeID: id.Name, RaftID: id.ID, ClusterID: id.ClusterID, Applied: st.applied, AppliedTerm: st.appliedTerm,
 		First: st.first, Last: st.last, LastTerm: st.lastTerm, Snapshot: st.snapshot, Term: st.term,
 		Keys: o.store.CountKeys().Visible, Removed: id.Removed, Interrupted: id.Recovering,
-		Sidelined: id.RolledBack != "" || id.LastCopy || id.Readmission != nil && st.appliedTerm < id.Readmission.Term,
+		Quarantined: id.RolledBack != "" || id.LastCopy || id.Readmission != nil && st.appliedTerm < id.Readmission.Term,
 	}
 	if r.Last < r.Snapshot {
 		r.Last = r.Snapshot

@@ -156,7 +156,7 @@ func countVoters(dirs []*datadir.Recovery) (survivors int, lost []string) {
 		switch i := slices.IndexFunc(dirs, func(r *datadir.Recovery) bool { return r.RaftID == id }); {
 		case i < 0:
 			lost = append(lost, datadir.NameOf(id))
-		case !dirs[i].Removed && !dirs[i].Sidelined:
+		case !dirs[i].Removed && !dirs[i].Quarantined:
 			survivors++
 		}
 	}
@@ -235,7 +235,7 @@ func (r *recoveryResult) WriteText(w io.Writer) error {
 		say("not used  %s: node %s, log to entry %d (term %d)", o.Dir, o.NodeID, o.Last, o.LastTerm)
 	}
 	say("")
-	rolledBack := c.Sidelined || slices.ContainsFunc(r.Others, func(o *datadir.Recovery) bool { return o.Sidelined })
+	rolledBack := c.Quarantined || slices.ContainsFunc(r.Others, func(o *datadir.Recovery) bool { return o.Quarantined })
 	if rolledBack {
 		say("Directories were rolled back. Lost: every write after entry %d. Keep the other directories.", c.Last)
 	}

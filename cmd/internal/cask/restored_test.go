@@ -36,7 +36,7 @@ func TestMarkRestoredKeepsTheOwnerAndCanBeRepeated(t *testing.T) {
 	}
 	found, err := datadir.Inspect(dir)
 	must(t, err)
-	if !found.Sidelined {
+	if !found.Quarantined {
 		t.Error("the node would vote")
 	}
 }
