@@ -15,10 +15,10 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// Patient is a damaged node: a member whose store or votes cannot be opened. It runs no raft, and
+// DamagedNode is a member whose store or votes cannot be opened. It runs no raft, and
 // changes no data. It tells the other nodes what has happened, and asks the leader whether it may
 // heal (heal.go).
-type Patient struct {
+type DamagedNode struct {
 	node       *Node // without a group
 	fault      datadir.Fault
 	detail     string
@@ -30,14 +30,15 @@ type Patient struct {
 // rereadAfter is how long a damaged node waits before it tries its unreadable files again.
 const rereadAfter = 30 * time.Second
 
-// OpenPatient starts a Patient in place of a node that Open has refused with the given cause. It
-// returns an error if the node cannot heal that. cfg.OnHeal must be set, but is not called.
-func OpenPatient(cfg Config, cause error) (*Patient, error) {
+// OpenDamagedNode starts a DamagedNode in place of a node that Open has refused with the given
+// cause. It returns an error if the node cannot heal that. cfg.OnHeal must be set, but is not
+// called.
+func OpenDamagedNode(cfg Config, cause error) (*DamagedNode, error) {
 	n, err := newNode(cfg)
 	if err != nil {
 		return nil, err
 	}
-	p := &Patient{node: n, fault: datadir.FaultOf(cause), files: datadir.Outline(n.cfg.Host.Disk(), n.cfg.Dir)}
+	p := &DamagedNode{node: n, fault: datadir.FaultOf(cause), files: datadir.Outline(n.cfg.Host.Disk(), n.cfg.Dir)}
 	p.unread = errors.Is(cause, vfs.ErrUnreadable)
 	p.detail, _, _ = strings.Cut(cause.Error(), "; "+datadir.RejoinAdvice)
 	if watermarks, err := datadir.ReadWatermarks(n.cfg.Host.Disk(), n.cfg.Dir); err == nil && watermarks.ClusterID == n.ClusterID() {
@@ -55,10 +56,10 @@ func OpenPatient(cfg Config, cause error) (*Patient, error) {
 }
 
 // ClusterID returns the id of the node's cluster.
-func (p *Patient) ClusterID() string { return p.node.ClusterID() }
+func (p *DamagedNode) ClusterID() string { return p.node.ClusterID() }
 
 // State says what has happened, and what the healing waits for.
-func (p *Patient) State() *DiskState {
+func (p *DamagedNode) State() *DiskState {
 	side := &quarantineCause{fault: p.fault, detail: p.detail, since: p.node.opened}
 	if p.node.identity.Get().LastCopy {
 		side.fault, side.detail = datadir.LastCopy, "it had committed entries that the cluster lacks, and "+faultText(p.fault, p.detail)
@@ -69,7 +70,7 @@ func (p *Patient) State() *DiskState {
 // Wait returns when the leader has agreed. The caller then passes the result to
 // datadir.BeginHealing. After datadir.ErrReplaced, the files may have changed, and the caller
 // should open them again. Any other error says why the node will not heal.
-func (p *Patient) Wait(ctx context.Context) (datadir.Healing, error) {
+func (p *DamagedNode) Wait(ctx context.Context) (datadir.Healing, error) {
 	n := p.node
 	own := p.watermarks.Of[n.ID()]
 	for {
@@ -101,7 +102,7 @@ func (p *Patient) Wait(ctx context.Context) (datadir.Healing, error) {
 }
 
 // HandleControl answers the requests for the node's state.
-func (p *Patient) HandleControl(_ context.Context, from string, data []byte) ([]byte, error) {
+func (p *DamagedNode) HandleControl(_ context.Context, from string, data []byte) ([]byte, error) {
 	req, err := decodeEnvelope(from, data)
 	if err != nil {
 		return nil, err
@@ -125,7 +126,7 @@ func (p *Patient) HandleControl(_ context.Context, from string, data []byte) ([]
 }
 
 // Close leaves gossip.
-func (p *Patient) Close() error {
+func (p *DamagedNode) Close() error {
 	p.node.cancel()
 	return p.node.gossip.Close()
 }

@@ -194,7 +194,7 @@ func open(ctx context.Context, cfg Config, last *Server, why restart) (*Server, 
 	}
 }
 
-// awaitHealing runs a cluster.Patient with the settings of s, whose parts are stopped. Only the
+// awaitHealing runs a cluster.DamagedNode with the settings of s, whose parts are stopped. Only the
 // peer port, gossip and the probes are open meanwhile, so clients go to other nodes.
 func (s *Server) awaitHealing(ctx context.Context, damage error) (_ datadir.Healing, err error) {
 	var closers []func() error
@@ -222,7 +222,7 @@ func (s *Server) awaitHealing(ctx context.Context, damage error) (_ datadir.Heal
 		host, _, err := net.SplitHostPort(s.advertised.peer)
 		return host, err
 	})
-	p, err := cluster.OpenPatient(cfg, damage)
+	p, err := cluster.OpenDamagedNode(cfg, damage)
 	if err != nil {
 		return datadir.Healing{}, err
 	}

@@ -39,7 +39,7 @@ func (c diskCollector) Collect(to chan<- prometheus.Metric) {
 }
 
 // OfDamagedNode returns the metrics of a node that waits to be healed.
-func OfDamagedNode(name string, p *cluster.Patient) prometheus.Gatherer {
+func OfDamagedNode(name string, p *cluster.DamagedNode) prometheus.Gatherer {
 	registry := NewRegistry()
 	registry.MustRegister(diskCollector{func() []cluster.Status { return []cluster.Status{{ID: name, Disk: p.State()}} }})
 	return registry
