@@ -72,7 +72,7 @@ func (p *Proposer) admitLongLocked(l *long) bool {
 	l.entry.deadline = deadline
 	l.entry.largeSince = now
 	l.request.deadline = deadline
-	l.request.awaitUntil = now.Add(l.Patience)
+	l.request.awaitUntil = now.Add(l.OutcomeTimeout)
 	p.queue.watch(l.request)
 	p.inFlight = append(p.inFlight, l.entry)
 	return true

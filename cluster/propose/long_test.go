@@ -373,7 +373,7 @@ func TestCallerWithALongTimeoutLearnsALateOutcome(t *testing.T) {
 		p, r := testProposer(t, nil)
 		r.setHold(true)
 		time.AfterFunc(3*p.opts.Timeout, func() { r.release(nil) })
-		if errs := p.Offer(t.Context(), Proposal{N: 1, Eval: put("k", "v"), Patience: 4 * p.opts.Timeout}); errs != nil {
+		if errs := p.Offer(t.Context(), Proposal{N: 1, Eval: put("k", "v"), OutcomeTimeout: 4 * p.opts.Timeout}); errs != nil {
 			t.Error(errs)
 		}
 	})

@@ -14,9 +14,9 @@ import (
 //   - A request is in open until it is complete. So a deadline, a lost leadership or a shutdown can
 //     end it wherever it is.
 //
-// The limit refuses only requests without Proposal.Patience, such as the node's own writes. Those
-// of clients have it (request.entersFullQueue): they would keep their memory wherever they waited,
-// and only here is the order fair.
+// The limit refuses only requests without Proposal.OutcomeTimeout, such as the node's own writes.
+// Those of clients have it (request.entersFullQueue): they would keep their memory wherever they
+// waited, and only here is the order fair.
 type requestQueue struct {
 	// limit is the size in bytes at which the queue is full. Large requests may use only half of it.
 	limit int64

@@ -21,10 +21,10 @@ type Proposal struct {
 	// No operation is evaluated after Deadline, nor after Options.Timeout and the slack. It may be
 	// zero.
 	Deadline time.Time
-	// Patience is how long the caller waits for operations that are proposed, if that is longer.
-	// A deposed leader learns their outcome from the next one. A caller with Patience answers for
-	// the memory of its operations, and may wait in a full queue.
-	Patience time.Duration
+	// OutcomeTimeout is how long the caller waits for operations that are proposed, if that is
+	// longer. A deposed leader learns their outcome from the next one. A caller with OutcomeTimeout
+	// answers for the memory of its operations, and may wait in a full queue.
+	OutcomeTimeout time.Duration
 	// Renews says that the operations only renew leases or locks, which are worthless when late. They
 	// go before all that waits, also in a full queue. No Attempt takes them back as slow, and they
 	// may use the room that full disks keep for deletes.
@@ -108,8 +108,8 @@ func (p *Proposer) requestFor(ctx context.Context, o Proposal) *request {
 		deadline = o.Deadline
 	}
 	r := newRequest(o.N, o.Bytes+int64(o.N)*effectOverhead, deadline, o.Eval)
-	r.awaitUntil = now.Add(o.Patience)
-	r.entersFullQueue = o.Patience > 0
+	r.awaitUntil = now.Add(o.OutcomeTimeout)
+	r.entersFullQueue = o.OutcomeTimeout > 0
 	r.renews = o.Renews
 	r.large = r.hint > p.opts.EntryBytes && !r.renews
 	r.arrived = wait.Arrival(ctx, now)

@@ -56,20 +56,20 @@ type Group interface {
 
 // Proposal is a cluster.Proposal whose operations get a Tx.
 type Proposal struct {
-	N        int
-	Eval     func(tx Tx, i int)
-	Bytes    int64
-	Deadline time.Time
-	Patience time.Duration
-	Renews   bool
+	N              int
+	Eval           func(tx Tx, i int)
+	Bytes          int64
+	Deadline       time.Time
+	OutcomeTimeout time.Duration
+	Renews         bool
 }
 
 // Long is a cluster.Long whose operation gets a Tx.
 type Long struct {
-	Eval     func(tx Tx, i int)
-	Limit    time.Duration
-	Deadline func() time.Time
-	Patience time.Duration
+	Eval           func(tx Tx, i int)
+	Limit          time.Duration
+	Deadline       func() time.Time
+	OutcomeTimeout time.Duration
 }
 
 // Tx is what the executor needs of a *cluster.Tx.

@@ -145,7 +145,7 @@ func (g rigGroup) AwaitLong(ctx context.Context, id uint64) bool {
 }
 
 func (g rigGroup) Propose(ctx context.Context, p Proposal) []error {
-	return g.proposer.Offer(ctx, propose.Proposal{N: p.N, Eval: func(tx *propose.Tx, i int) { p.Eval(tx, i) }, Bytes: p.Bytes, Deadline: p.Deadline, Patience: p.Patience, Renews: p.Renews})
+	return g.proposer.Offer(ctx, propose.Proposal{N: p.N, Eval: func(tx *propose.Tx, i int) { p.Eval(tx, i) }, Bytes: p.Bytes, Deadline: p.Deadline, OutcomeTimeout: p.OutcomeTimeout, Renews: p.Renews})
 }
 
 func (g rigGroup) ProposeLong(ctx context.Context, op Long) error {
@@ -154,7 +154,7 @@ func (g rigGroup) ProposeLong(ctx context.Context, op Long) error {
 			g.linger()
 		}
 	}
-	return g.proposer.ProposeLong(ctx, propose.Long{Eval: eval, Limit: op.Limit, Deadline: op.Deadline, Patience: op.Patience})
+	return g.proposer.ProposeLong(ctx, propose.Long{Eval: eval, Limit: op.Limit, Deadline: op.Deadline, OutcomeTimeout: op.OutcomeTimeout})
 }
 
 func (r *rig) want(e *Executor, batch, replies string) {

@@ -152,7 +152,7 @@ func (l local) propose(ctx context.Context, calls []command.Call, bytes int64, m
 	r := &runs[0]
 	errs := l.group.Propose(ctx, Proposal{
 		N: len(calls), Eval: r.evaluate, Bytes: bytes, Renews: command.OnlyRenew(calls),
-		Deadline: limit.TryDeadline(), Patience: limit.OutcomeTimeout(),
+		Deadline: limit.TryDeadline(), OutcomeTimeout: limit.OutcomeTimeout(),
 	})
 	replies, refused, why = r.outcome(errs)
 	switch why {

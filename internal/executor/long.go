@@ -107,7 +107,7 @@ func (l local) runLong(ctx context.Context, call command.Call, maxBytes int, bud
 	stop := budget.Client.ReadAhead()
 	defer stop()
 	r := l.newRun(ctx, []command.Call{call}, maxBytes)
-	op := Long{Eval: r.evaluate, Deadline: deadlineOf(ctx), Patience: budget.Length()}
+	op := Long{Eval: r.evaluate, Deadline: deadlineOf(ctx), OutcomeTimeout: budget.Length()}
 	replies, refused, _ = r.outcome(l.proposeLong(ctx, newLongCall(call, budget.Client.Addr()), &r, op))
 	return replies, refused
 }

@@ -54,7 +54,7 @@ func anys(args []string) []any {
 
 // newChange returns a command that sends one request and prints the outcome.
 func newChange(c cli.Connection, use, short, long string, request func(args []string) []any) *cobra.Command {
-	c.Patient = true
+	c.SingleAttempt = true
 	cmd := c.Command(true, use, short, long, func(cmd *cobra.Command, sdk *client.Client, args []string) error {
 		var r changeResult
 		if err := askJSON(cmd.Context(), sdk, &r, request(args)...); err != nil {
@@ -80,7 +80,7 @@ earlier version, or has a lower --max-level.`, func([]string) []any { return []a
 }
 
 func newClusterReplace() *cobra.Command {
-	c := cli.Connection{Patient: true}
+	c := cli.Connection{SingleAttempt: true}
 	limit := 10 * time.Minute
 	cmd := c.Command(true, "replace OLD NEW", "Replace a node with a new one",
 		`Make the node NEW a voter in place of the node OLD, and remove OLD from the cluster.

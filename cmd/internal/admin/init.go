@@ -23,7 +23,7 @@ import (
 const initPause = 500 * time.Millisecond
 
 func newClusterInit() *cobra.Command {
-	c := cli.Connection{Patient: true}
+	c := cli.Connection{SingleAttempt: true}
 	limit, nodes := 30*time.Second, 0
 	cmd := c.Command(true, "init", "Create a cluster, unless it exists",
 		`Create a cluster from the nodes that were started with --join and wait for one. All

@@ -31,7 +31,7 @@ func (r rotateResult) WriteText(w io.Writer) error {
 }
 
 func newClusterRotate() *cobra.Command {
-	c := cli.Connection{Patient: true}
+	c := cli.Connection{SingleAttempt: true}
 	limit := time.Minute
 	cmd := c.Command(true, "rotate-secret", "Give the nodes a new secret while they run",
 		`Give the nodes a new secret while they run. The leader makes it, and every node keeps it in its

@@ -26,11 +26,11 @@ type Connection struct {
 	addrsGiven bool          // Addrs is from the command line
 	Database   int           // from --db, or from a URL in --addr
 	Timeout    time.Duration // how long to wait for an answer
-	// Patient lets a single attempt take as long as Timeout. A change of the membership may have to
-	// wait for an election, and giving up earlier would only hide its outcome.
-	Patient bool
-	OneNode bool // the command concerns a single node, which the user must name with --addr
-	OnKeys  bool // the command works on the keys of one database, and gets the flag --db
+	// SingleAttempt lets a single attempt take as long as Timeout. A change of the membership may
+	// have to wait for an election, and giving up earlier would only hide its outcome.
+	SingleAttempt bool
+	OneNode       bool // the command concerns a single node, which the user must name with --addr
+	OnKeys        bool // the command works on the keys of one database, and gets the flag --db
 	Output
 	tls      bool
 	tlsFiles struct{ ca, cert, key string }
@@ -209,7 +209,7 @@ func (c *Connection) Dial(only string) (*client.Client, error) {
 			return new(net.Dialer).DialContext(ctx, network, only)
 		}
 	}
-	if c.Patient {
+	if c.SingleAttempt {
 		options.AttemptTimeout = c.Timeout
 	}
 	return client.New(options)

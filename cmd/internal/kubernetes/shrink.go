@@ -33,7 +33,7 @@ const (
 )
 
 func newShrink() *cobra.Command {
-	c := cli.Connection{Patient: true}
+	c := cli.Connection{SingleAttempt: true}
 	s := shrinker{replicas: 1}
 	cmd := c.Command(false, "shrink STATEFULSET", "Remove the members that a lower number of replicas ends, and delete their claims", "",
 		func(cmd *cobra.Command, sdk *client.Client, args []string) (err error) {
