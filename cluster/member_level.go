@@ -405,8 +405,8 @@ func (c *ClusterStatus) noteLevel() {
 	for _, st := range c.Nodes {
 		c.Level = max(c.Level, st.Level)
 		c.LevelWaits += st.LevelWaits // only the leader has one
-		if st.WayBackUntil.After(c.WayBackUntil) {
-			c.WayBackUntil = st.WayBackUntil
+		if st.DowngradeUntil.After(c.DowngradeUntil) {
+			c.DowngradeUntil = st.DowngradeUntil
 		}
 	}
 	for _, st := range c.Nodes {
@@ -416,7 +416,7 @@ func (c *ClusterStatus) noteLevel() {
 	}
 	leaderHolds := slices.ContainsFunc(c.Nodes, func(st Status) bool { return st.Role == RoleLeader && st.MaxLevel <= c.Level })
 	if c.Level >= keyspace.KnownLevel {
-		c.LevelWaits, c.WayBackUntil = "", time.Time{}
+		c.LevelWaits, c.DowngradeUntil = "", time.Time{}
 	} else if leaderHolds { // such a leader does not ask the others
 		c.LevelWaits = strings.Join(reasons, "; ")
 	}

@@ -68,8 +68,8 @@ type Status struct {
 	MaxLevel int `json:"max_level"`
 	// LevelWaits is why the node does not raise the level. Only a leader has a reason.
 	LevelWaits string `json:"level_waits,omitempty"`
-	// WayBackUntil is when the node will raise the level by itself. Only a leader has a time.
-	WayBackUntil time.Time `json:"way_back_until,omitzero"`
+	// DowngradeUntil is when the node will raise the level by itself. Only a leader has a time.
+	DowngradeUntil time.Time `json:"way_back_until,omitzero"`
 	// LastBackup is when the last verified backup through this node ended.
 	LastBackup time.Time `json:"last_backup,omitzero"`
 	// BackupLagMS is the time since a continuous backup through this node last had every write; 0
@@ -91,11 +91,11 @@ type ClusterStatus struct {
 	Verdict
 	Zones
 	// Level is the cluster's feature level. LevelWaits says which nodes or keys keep it from
-	// rising. If none does, a downgrade is possible until WayBackUntil at the latest.
-	Level        int       `json:"level"`
-	LevelWaits   string    `json:"level_waits,omitempty"`
-	WayBackUntil time.Time `json:"way_back_until,omitzero"`
-	Nodes        []Status  `json:"nodes"`
+	// rising. If none does, a downgrade is possible until DowngradeUntil at the latest.
+	Level          int       `json:"level"`
+	LevelWaits     string    `json:"level_waits,omitempty"`
+	DowngradeUntil time.Time `json:"way_back_until,omitzero"`
+	Nodes          []Status  `json:"nodes"`
 	// Health comes from the leader. It has no Nodes if no leader answered.
 	Health Health `json:"-"`
 }
@@ -141,7 +141,7 @@ func (n *Node) status() Status {
 		EtcdURL: n.cfg.EtcdURL, Version: n.cfg.Version, ClusterID: id.ClusterID, Restarts: n.group.counters.Restarts.Load(), Insecure: n.cfg.GossipAlsoPlain,
 		Level: n.group.Level(), MaxLevel: n.levels.supported(), LastBackup: lastbackup.Time(n.cfg.Dir),
 	}
-	st.LevelWaits, st.WayBackUntil = n.levels.waitsFor(st.Level+1), n.levels.downgradeUntil()
+	st.LevelWaits, st.DowngradeUntil = n.levels.waitsFor(st.Level+1), n.levels.downgradeUntil()
 	st.Memory, st.BackupLagMS = n.group.Memory(), lastbackup.Lag(n.cfg.Dir).Milliseconds()
 	if n.cfg.Vitals != nil {
 		st.Vitals = n.cfg.Vitals()

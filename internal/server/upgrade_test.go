@@ -31,7 +31,7 @@ func withUpgradedRack(t *testing.T, nodes, level int, test func(r *rack, restart
 func (r *rack) downgradeUntil() (until time.Time) {
 	r.t.Helper()
 	r.await("the status says that the way back is open", func() bool {
-		until = r.machines[0].node().ClusterStatus(r.t.Context()).WayBackUntil
+		until = r.machines[0].node().ClusterStatus(r.t.Context()).DowngradeUntil
 		return !until.IsZero()
 	})
 	return until
@@ -41,7 +41,7 @@ func (r *rack) wantDowngradeWindowClosed(because string) {
 	r.t.Helper()
 	r.await("the level rises", func() bool { return r.leader().node().Group().Level() == keyspace.KnownLevel })
 	r.await("the log says: "+because, func() bool { return strings.Contains(r.log.String(), because) })
-	if until := r.leader().node().ClusterStatus(r.t.Context()).WayBackUntil; !until.IsZero() {
+	if until := r.leader().node().ClusterStatus(r.t.Context()).DowngradeUntil; !until.IsZero() {
 		r.t.Errorf("the status says that the way back is open until %v", until)
 	}
 }

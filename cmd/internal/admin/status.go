@@ -137,8 +137,8 @@ func (s statusResult) versions() string {
 	if s.LevelWaits != "" {
 		text += "\nthe next level waits: " + s.LevelWaits
 	}
-	if !s.WayBackUntil.IsZero() {
-		text += "\nthe downgrade window is open until " + s.WayBackUntil.Format("2006-01-02 15:04 MST") +
+	if !s.DowngradeUntil.IsZero() {
+		text += "\nthe downgrade window is open until " + s.DowngradeUntil.Format("2006-01-02 15:04 MST") +
 			`, unless a command needs the next level, or you run "raftcask cluster finalize"`
 	}
 	return text
