@@ -94,7 +94,7 @@ func (s *Store) withRecord(key []byte, fn func(c *disk.PageCache, seg *disk.Segm
 const fetchAhead = 128
 
 // beforeWait lets the disk read the values from the i-th on, because that one is not cached.
-func (m *Moment) beforeWait(i int) {
+func (m *ReadSnapshot) beforeWait(i int) {
 	if m.Waiter != nil {
 		m.Waiter.Pause()
 	}

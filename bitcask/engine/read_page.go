@@ -32,7 +32,7 @@ func nextPageKeys(passed int) int {
 // A page holds no references on segments. Its places are valid for as long as the store publishes
 // the same segments, and the pin is open.
 type keyPage struct {
-	Moment
+	ReadSnapshot
 	shown *shown
 	more  bool   // other keys may follow the last one
 	names []byte // the memory of the keys
@@ -123,7 +123,7 @@ func inDirection(back bool) func(a, b []byte) int {
 // errMoved means that a merge may have moved a value since its page was filled.
 var errMoved = errors.New("the value may have moved")
 
-// appendValue is Moment.ReadInto, but may return errMoved.
+// appendValue is ReadSnapshot.ReadInto, but may return errMoved.
 func (pg *keyPage) appendValue(v *liveData, i int, buf []byte) ([]byte, error) {
 	l := v.readers.enter() // keeps the segments open that a merge replaces from now on
 	defer l.leave()

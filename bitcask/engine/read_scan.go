@@ -226,9 +226,9 @@ func (c *contentSum) add(kind byte, key, value []byte, version uint64, expireAt 
 	c[1] += binary.BigEndian.Uint64(sum[8:])
 }
 
-// Moment is a read snapshot: the state of some keys at one time. Writers continue meanwhile. The
+// ReadSnapshot is the state of some keys at one time. Writers continue meanwhile. The
 // files with the values stay until Close.
-type Moment struct {
+type ReadSnapshot struct {
 	// Now is the time of the read snapshot in ms since 1970. Use it to check expiry.
 	Now int64
 	// Index is that of the last entry that was committed at that time.
@@ -255,7 +255,7 @@ const maxLockedKeys = 512
 
 // At looks up several keys at one moment: it sees either all records of an entry or none. The
 // caller must close the read snapshot.
-func (s *Store) At(keys [][]byte) (*Moment, error) {
+func (s *Store) At(keys [][]byte) (*ReadSnapshot, error) {
 	if len(keys) > maxLockedKeys {
 		return s.pinAt(keys)
 	}
@@ -264,7 +264,7 @@ func (s *Store) At(keys [][]byte) (*Moment, error) {
 	if s.visible.segments == nil {
 		return nil, ErrClosed
 	}
-	m := &Moment{Now: s.Now(), Index: s.committer.point.Load().index, keys: keys}
+	m := &ReadSnapshot{Now: s.Now(), Index: s.committer.point.Load().index, keys: keys}
 	for some := range slices.Chunk(keys, keydir.PrefetchKeys) {
 		s.visible.keys.Prefetch(len(some), func(i int) []byte { return some[i] })
 	}
@@ -274,7 +274,7 @@ func (s *Store) At(keys [][]byte) (*Moment, error) {
 }
 
 // hold keeps the segments of a read snapshot until it is closed. The caller must hold visible.
-func (v *liveData) hold(m *Moment) {
+func (v *liveData) hold(m *ReadSnapshot) {
 	for i := range m.places {
 		if seg := m.places[i].segment; seg != nil {
 			seg.acquire()
@@ -290,10 +290,10 @@ func (v *liveData) hold(m *Moment) {
 	}
 }
 
-func (s *Store) pinAt(keys [][]byte) (*Moment, error) {
+func (s *Store) pinAt(keys [][]byte) (*ReadSnapshot, error) {
 	p := s.Pin()
 	defer p.Close()
-	m := &Moment{Now: p.Now, Index: p.Index, keys: keys, places: make([]snapshotPlace, 0, len(keys))}
+	m := &ReadSnapshot{Now: p.Now, Index: p.Index, keys: keys, places: make([]snapshotPlace, 0, len(keys))}
 	s.visible.hold(m) // without places, that needs no lock
 	for some := range slices.Chunk(keys, maxLockedKeys) {
 		if err := m.addPinned(p, some); err != nil {
@@ -305,7 +305,7 @@ func (s *Store) pinAt(keys [][]byte) (*Moment, error) {
 }
 
 // addPinned appends the places that keys have in a pin, and holds their segments.
-func (m *Moment) addPinned(p *Pin, keys [][]byte) error {
+func (m *ReadSnapshot) addPinned(p *Pin, keys [][]byte) error {
 	p.store.visible.RLock()
 	defer p.store.visible.RUnlock()
 	if p.store.visible.segments == nil {
@@ -321,7 +321,7 @@ func (m *Moment) addPinned(p *Pin, keys [][]byte) error {
 	return nil
 }
 
-func (m *Moment) look(get func(key []byte) (keydir.Item, bool), segments map[uint32]*segment) {
+func (m *ReadSnapshot) look(get func(key []byte) (keydir.Item, bool), segments map[uint32]*segment) {
 	m.places = make([]snapshotPlace, len(m.keys))
 	for i, key := range m.keys {
 		if it, ok := get(key); ok {
@@ -331,7 +331,7 @@ func (m *Moment) look(get func(key []byte) (keydir.Item, bool), segments map[uin
 }
 
 // Item returns what the keydir knew about the i-th key. Expired keys are included.
-func (m *Moment) Item(i int) (Item, bool) {
+func (m *ReadSnapshot) Item(i int) (Item, bool) {
 	p := &m.places[i]
 	if p.segment == nil {
 		return Item{}, false
@@ -341,10 +341,10 @@ func (m *Moment) Item(i int) (Item, bool) {
 
 // Read returns the value of the i-th key, or ErrNotFound if it had none. If Read must wait for the
 // disk, the disk reads the values of the following keys at the same time.
-func (m *Moment) Read(i int) ([]byte, error) { return m.ReadInto(i, nil) }
+func (m *ReadSnapshot) Read(i int) ([]byte, error) { return m.ReadInto(i, nil) }
 
 // ReadInto is Read, but appends the value to buf. With an error, it returns buf.
-func (m *Moment) ReadInto(i int, buf []byte) ([]byte, error) {
+func (m *ReadSnapshot) ReadInto(i int, buf []byte) ([]byte, error) {
 	p := &m.places[i]
 	if p.segment == nil {
 		return buf, ErrNotFound
@@ -363,4 +363,4 @@ func (m *Moment) ReadInto(i int, buf []byte) ([]byte, error) {
 }
 
 // Close releases the files. Call it exactly once.
-func (m *Moment) Close() { m.release() }
+func (m *ReadSnapshot) Close() { m.release() }

@@ -13,7 +13,7 @@ import (
 // a node can admit commands, pass them on, and tell its status. Readers of other keys wait until
 // the interim is over.
 type interim struct {
-	described Moment // of describingKeys; the old segments are open until after the interim
+	described ReadSnapshot // of describingKeys; the old segments are open until after the interim
 	counts    keydir.Counts
 	visible   KeyCount
 	census    keyspace.Census

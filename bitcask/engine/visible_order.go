@@ -165,17 +165,17 @@ type Step struct {
 // are included, nodes of collections and flushed keys are not. Commits wait meanwhile, so visit
 // must be quick and must end the walk soon. It must not call the store, or keep the key. The caller
 // must close the read snapshot.
-func (s *Store) Walk(from []byte, visit func(key []byte, it Item) Step) (*Moment, error) {
+func (s *Store) Walk(from []byte, visit func(key []byte, it Item) Step) (*ReadSnapshot, error) {
 	return s.walk(func(o *orders) *order.Set { return &o.keys }, from, visit)
 }
 
 // WalkQueues is Walk for the keys of lists, sorted sets and streams. It takes no time for the other
 // keys, so it finds a few queues among millions of strings at once.
-func (s *Store) WalkQueues(from []byte, visit func(key []byte, it Item) Step) (*Moment, error) {
+func (s *Store) WalkQueues(from []byte, visit func(key []byte, it Item) Step) (*ReadSnapshot, error) {
 	return s.walk(func(o *orders) *order.Set { return &o.queues }, from, visit)
 }
 
-func (s *Store) walk(setOf func(*orders) *order.Set, from []byte, visit func(key []byte, it Item) Step) (*Moment, error) {
+func (s *Store) walk(setOf func(*orders) *order.Set, from []byte, visit func(key []byte, it Item) Step) (*ReadSnapshot, error) {
 	s.visible.RLock()
 	defer s.visible.RUnlock()
 	if s.visible.segments == nil {
@@ -184,7 +184,7 @@ func (s *Store) walk(setOf func(*orders) *order.Set, from []byte, visit func(key
 	if !s.visible.orders.isComplete() {
 		return nil, ErrUnordered
 	}
-	m := &Moment{Now: s.Now(), Index: s.committer.point.Load().index}
+	m := &ReadSnapshot{Now: s.Now(), Index: s.committer.point.Load().index}
 	var names buffer.Slab
 	for more := true; more; {
 		more = false

@@ -10,7 +10,7 @@ import (
 // Engine is the least that transactions need of an engine.Store. Releases have promised its method
 // set, so new methods go to WholeEngine.
 type Engine interface {
-	At(keys [][]byte) (*engine.Moment, error)
+	At(keys [][]byte) (*engine.ReadSnapshot, error)
 	Lookup(key []byte) (engine.Item, bool)
 	Read(key []byte, maxBytes int) ([]byte, engine.Item, error)
 	Len() int
@@ -54,7 +54,7 @@ func leftToOthers(store WholeEngine, err error) bool {
 // ordered is an Engine that can have its keys in order.
 type ordered interface {
 	InOrder() bool
-	Walk(from []byte, visit func(key []byte, it engine.Item) engine.Step) (*engine.Moment, error)
+	Walk(from []byte, visit func(key []byte, it engine.Item) engine.Step) (*engine.ReadSnapshot, error)
 	ExpiredKeys(now int64, limit int) ([][]byte, error)
 }
 
@@ -80,7 +80,7 @@ func (p partialEngine) InOrder() bool {
 	return ok && store.InOrder()
 }
 
-func (p partialEngine) Walk(from []byte, visit func(key []byte, it engine.Item) engine.Step) (*engine.Moment, error) {
+func (p partialEngine) Walk(from []byte, visit func(key []byte, it engine.Item) engine.Step) (*engine.ReadSnapshot, error) {
 	if store, ok := p.Engine.(ordered); ok {
 		return store.Walk(from, visit)
 	}

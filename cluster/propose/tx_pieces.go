@@ -21,8 +21,8 @@ func (tx *Tx) CheckLength(valueBytes int) error {
 
 // getAllWithPieces is GetAll while no read snapshot is held.
 func (tx *ReadTx) getAllWithPieces(keys [][]byte, maxBytes int) ([][]byte, error) {
-	tx.HoldMoment()
-	defer tx.ReleaseMoment()
+	tx.HoldSnapshot()
+	defer tx.ReleaseSnapshot()
 	return command.GetEach(tx, keys, maxBytes)
 }
 
@@ -39,8 +39,8 @@ func (tx *ReadTx) lacksPieces(m command.Meta) bool {
 // holdLaterSnapshot prepares the next walk after one that lacked pieces, and returns the error of
 // that one.
 func (tx *ReadTx) holdLaterSnapshot() error {
-	tx.ReleaseMoment()
-	tx.HoldMoment()
+	tx.ReleaseSnapshot()
+	tx.HoldSnapshot()
 	return command.ErrOvertaken
 }
 

@@ -71,7 +71,7 @@ func runPreview(tx WholeTx, scripts Interpreter, t *parsedTransaction) Reply {
 		defer func() { env.Tokens = tokens }()
 	}
 	index := tx.Index() // before the keys are read
-	tx.HoldMoment()
+	tx.HoldSnapshot()
 	for i := range t.watched {
 		if t.watched[i].differs(tx.Lookup(t.watched[i].Key)) {
 			return NilArray()
@@ -100,8 +100,8 @@ type recorder struct {
 
 func (r *recorder) Unwrap() Tx { return r.WholeTx }
 
-// ReleaseMoment does nothing, because all commands of the preview share one read snapshot.
-func (r *recorder) ReleaseMoment() {}
+// ReleaseSnapshot does nothing, because all commands of the preview share one read snapshot.
+func (r *recorder) ReleaseSnapshot() {}
 
 func (r *recorder) Lookup(key []byte) (Meta, bool) {
 	r.record(key)

@@ -170,7 +170,7 @@ func noteGrowth(tx Tx) { Whole(tx).NoteGrowth() }
 
 // holdSnapshot makes all further reads of the command see one read snapshot. A write needs no help
 // for that.
-func holdSnapshot(tx Tx) { Whole(tx).HoldMoment() }
+func holdSnapshot(tx Tx) { Whole(tx).HoldSnapshot() }
 
 // nodes is the tree.Store of a collection.
 type nodes collection

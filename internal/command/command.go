@@ -186,7 +186,7 @@ func (c *Call) Run(tx Tx, scripts Interpreter) (reply Reply) {
 	whole := Whole(tx)
 	tx = whole
 	defer func() { // a command may end with panic(reply), and has no effect then
-		whole.ReleaseMoment()
+		whole.ReleaseSnapshot()
 		whole.NodeCache().Release()
 		if reason := recover(); reason != nil {
 			var ok bool

@@ -35,9 +35,9 @@ type beyondTx interface {
 	NoteGrowth()
 	// Abort takes back what a command has written before it broke off with an error.
 	Abort()
-	// HoldMoment makes all further reads see one read snapshot, until ReleaseMoment.
-	HoldMoment()
-	ReleaseMoment()
+	// HoldSnapshot makes all further reads see one read snapshot, until ReleaseSnapshot.
+	HoldSnapshot()
+	ReleaseSnapshot()
 	// NodeCache returns the cache for the nodes of collections, or nil. Call.Run releases it.
 	NodeCache() *tree.Cache
 	// KeysByDatabase counts the clients' keys. It may include expired ones.
@@ -203,15 +203,15 @@ func (p partialTx) Abort() {
 	}
 }
 
-func (p partialTx) HoldMoment() {
-	if t, ok := as[interface{ HoldMoment() }](p.Tx); ok {
-		t.HoldMoment()
+func (p partialTx) HoldSnapshot() {
+	if t, ok := as[interface{ HoldSnapshot() }](p.Tx); ok {
+		t.HoldSnapshot()
 	}
 }
 
-func (p partialTx) ReleaseMoment() {
-	if t, ok := as[interface{ ReleaseMoment() }](p.Tx); ok {
-		t.ReleaseMoment()
+func (p partialTx) ReleaseSnapshot() {
+	if t, ok := as[interface{ ReleaseSnapshot() }](p.Tx); ok {
+		t.ReleaseSnapshot()
 	}
 }
 

@@ -82,8 +82,8 @@ type directTx struct {
 	err   error // of the first write that has failed
 }
 
-// HoldMoment does nothing, so that a command sees its own writes.
-func (tx *directTx) HoldMoment() {}
+// HoldSnapshot does nothing, so that a command sees its own writes.
+func (tx *directTx) HoldSnapshot() {}
 
 func (tx *directTx) Write(key, value []byte, expireAt int64, kind keyspace.Kind) error {
 	var b engine.Batch

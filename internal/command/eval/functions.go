@@ -29,7 +29,7 @@ type functions struct {
 
 func (e *Engine) answerFunctions(tx command.Tx, call *command.Call, compile compileFunc) command.Reply {
 	f := functions{Engine: e, tx: command.Whole(tx), compile: compile}
-	f.tx.HoldMoment()
+	f.tx.HoldSnapshot()
 	var err error
 	if f.loaded, err = e.readCatalog(tx); err != nil {
 		return failed(err)

@@ -172,7 +172,7 @@ func applied(tx command.Tx, reply command.Reply, change func() error) command.Re
 
 // exists answers for one moment, because another client may change the scripts meanwhile.
 func (e *Engine) exists(tx command.Tx, shas [][]byte) command.Reply {
-	command.Whole(tx).HoldMoment()
+	command.Whole(tx).HoldSnapshot()
 	packed, err := e.packedScripts(tx)
 	if err != nil {
 		return command.Err("ERR " + err.Error())
