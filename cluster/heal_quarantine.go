@@ -98,7 +98,7 @@ func (q *quarantine) noteRollback(term uint64, evidence string, knownMembers []s
 		return
 	}
 	q.log.Error("the data directory was rolled back to an earlier state; this node is in quarantine until it has the current data", "evidence", evidence)
-	if err := q.identity.Update(func(id *datadir.Identity) error { id.RolledBack, id.Witnesses = evidence, knownMembers; return nil }); err != nil {
+	if err := q.identity.Update(func(id *datadir.Identity) error { id.RolledBack, id.KnownMembers = evidence, knownMembers; return nil }); err != nil {
 		q.log.Warn("cannot save that the data directory was rolled back", "error", err)
 	}
 	q.wake.Notify()

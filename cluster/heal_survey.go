@@ -35,11 +35,11 @@ type logReport struct {
 	Readmitted bool     `json:"pardoned,omitempty"` // see quarantine.onProbation
 
 	// Release 0.5 sends none of these.
-	Members   []string  `json:"members,omitempty"`   // of the latest configuration
-	Witnesses []string  `json:"witnesses,omitempty"` // see quarantine.noteRollback
-	Applied   uint64    `json:"applied,omitempty"`
-	Point     fsm.Point `json:"point,omitzero"` // of the entry Applied
-	Manual    bool      `json:"manual,omitempty"`
+	Members      []string  `json:"members,omitempty"`   // of the latest configuration
+	KnownMembers []string  `json:"witnesses,omitempty"` // see quarantine.noteRollback
+	Applied      uint64    `json:"applied,omitempty"`
+	Point        fsm.Point `json:"point,omitzero"` // of the entry Applied
+	Manual       bool      `json:"manual,omitempty"`
 
 	CanSkip bool `json:"can_skip,omitempty"` // false from release 0.11 or earlier (heal_skip.go)
 }
@@ -58,9 +58,9 @@ func (g *Group) reportLog() *logReport {
 		r.Members = append(r.Members, string(server.ID))
 	}
 	if side := g.quarantine.why(); side != nil {
-		r.Witnesses = slices.Concat(side.knownMembers, g.identity.Get().Witnesses) // they may not be saved yet
+		r.KnownMembers = slices.Concat(side.knownMembers, g.identity.Get().KnownMembers) // they may not be saved yet
 	} else if r.Readmitted {
-		r.Witnesses = g.identity.Get().Witnesses
+		r.KnownMembers = g.identity.Get().KnownMembers
 	}
 	for index := g.store.LastIndex(); index > applied.Index; index-- {
 		var entry raft.Log
@@ -111,7 +111,7 @@ func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
 		if !a.Log.CanSkip {
 			d.cannotSkip = id
 		}
-		remembered = slices.Concat(remembered, a.Log.Voters, a.Log.Earlier, a.Log.Members, a.Log.Witnesses)
+		remembered = slices.Concat(remembered, a.Log.Voters, a.Log.Earlier, a.Log.Members, a.Log.KnownMembers)
 		outvoted := a.Disk != nil && a.Disk.Fault == datadir.LastCopy // it will never be a candidate
 		order := a.Log.End.Compare(best.End)
 		sparesCopy := order == 0 && a.Log.hasVoter(id) && !best.hasVoter(chosen)
@@ -133,7 +133,7 @@ func (n *Node) survey(ctx context.Context, c triage.Case) (d decision) {
 	}
 	remembered = slices.Compact(slices.Sorted(slices.Values(remembered)))
 	if own := answers[n.ID()]; own != nil && own.Log != nil && n.identity.Get().RolledBack != "" { // whoever has named them may not answer next time
-		_ = n.identity.Update(func(id *datadir.Identity) error { id.Witnesses = remembered; return nil }) // the next round tries again
+		_ = n.identity.Update(func(id *datadir.Identity) error { id.KnownMembers = remembered; return nil }) // the next round tries again
 	}
 	for _, id := range remembered {
 		a, answered := answers[id]

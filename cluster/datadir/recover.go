@@ -253,7 +253,7 @@ func (o *offline) foundCluster(r *Recovery) error {
 		}
 		id.ClusterID, id.Prepared, id.Recovering, id.Started = r.ClusterID, nil, true, true
 		id.Removed, id.Joined = false, false
-		id.RolledBack, id.Witnesses, id.Readmission, id.LastCopy, id.Healing = "", nil, nil, false, nil // files that were set aside stay
+		id.RolledBack, id.KnownMembers, id.Readmission, id.LastCopy, id.Healing = "", nil, nil, false, nil // files that were set aside stay
 		return nil
 	})
 	if err != nil {

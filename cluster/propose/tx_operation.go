@@ -25,7 +25,7 @@ type requestState struct {
 	// renews is Proposal.Renews.
 	renews bool
 	// observer is told of each operation, so that it can write a receipt. It may be nil.
-	observer receipt.Witness
+	observer receipt.Observer
 }
 
 // operation is the state of the operation that is being evaluated. It begins as the zero value.

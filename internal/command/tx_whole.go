@@ -168,9 +168,9 @@ func (p partialTx) PutReceipt(key []byte, r receipt.Receipt) {
 	}
 }
 
-func (p partialTx) Witness(w receipt.Witness) {
+func (p partialTx) SetReceiptObserver(w receipt.Observer) {
 	if t, ok := as[receipt.Book](p.Tx); ok {
-		t.Witness(w)
+		t.SetReceiptObserver(w)
 	}
 }
 

@@ -193,11 +193,11 @@ func (c *receivedMessage) open(tx Tx, i int) {
 		c.stopped = true
 	default:
 		c.opened = true
-		tx.Witness(c)
+		tx.SetReceiptObserver(c)
 	}
 }
 
-// Evaluated implements receipt.Witness.
+// Evaluated implements receipt.Observer.
 func (c *receivedMessage) Evaluated(i int, changed bool, refusal error) {
 	r, j := c.locate(i)
 	if j >= r.end {
@@ -229,7 +229,7 @@ func (c *receivedMessage) Evaluated(i int, changed bool, refusal error) {
 	}
 }
 
-// Seal implements receipt.Witness.
+// Seal implements receipt.Observer.
 func (c *receivedMessage) Seal(book receipt.Book) {
 	c.opened = false
 	if !c.unsealed {

@@ -95,7 +95,7 @@ func markRestored(on *cli.Computer, dir string, members []string) (r marked, err
 		}
 		r = marked{Dir: dir, NodeID: id.Name, ClusterID: id.ClusterID}
 		if id.RolledBack == "" {
-			id.Witnesses = nil // members at the time of an earlier restore, which may have left
+			id.KnownMembers = nil // members at the time of an earlier restore, which may have left
 		}
 		id.RolledBack = restored.Declare(members)
 		return id.Refuse(dir)
