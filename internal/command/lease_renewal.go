@@ -53,8 +53,8 @@ type LeaseRef struct {
 }
 
 // Leases returns the leases that the call renews or revokes, and those of etcd to which it may add
-// a key. Such a key would keep the lease's owner from renewing it; see JudgeLease. Listing the keys
-// of one of etcd's leases counts as revoking it: both depend on exactly which keys it has.
+// a key. Such a key would keep the lease's owner from renewing it; see AuthorizeLease. Listing the
+// keys of one of etcd's leases counts as revoking it: both depend on exactly which keys it has.
 func (c *Call) Leases() (leases []LeaseRef, revokes bool) {
 	switch name := c.Spec.Name; name {
 	case "lease|renew", "lease|revoke":
@@ -102,9 +102,10 @@ func (c Call) WithoutLeases(denied []LeaseRef) (_ Call, ok bool) {
 	return c, true
 }
 
-// Judged returns a call that revokes a lease, with the reply of JudgeLease that has allowed it. The
-// leader lets other users than the owner end one of etcd's leases only if it still has those keys.
-func (c Call) Judged(verdict *Reply) Call {
+// Authorized returns a call that revokes a lease, with the reply of AuthorizeLease that has allowed
+// it. The leader lets other users than the owner end one of etcd's leases only if it still has
+// those keys.
+func (c Call) Authorized(verdict *Reply) Call {
 	r, err := mvcc.DecodeRequest(c.Args[2])
 	if !c.Spec.Is(Explicit) || err != nil {
 		return c
@@ -116,18 +117,18 @@ func (c Call) Judged(verdict *Reply) Call {
 	return c
 }
 
-// Rights is what JudgeLease needs of a user.
+// Rights is what AuthorizeLease needs of a user.
 type Rights interface {
 	MayWrite(key []byte) bool
 	Denies(spec *Spec, args [][]byte) (what string, key []byte)
 }
 
-// JudgeLease returns a read for this node's own store, about one of the call's leases. The Int of
-// its reply is 1 if the user has lost the right to the lease's keys, and otherwise 0.
+// AuthorizeLease returns a read for this node's own store, about one of the call's leases. The Int
+// of its reply is 1 if the user has lost the right to the lease's keys, and otherwise 0.
 //
 // As in etcd, one of its leases needs the right to each key. Other leases need that to one key,
 // because their owners let other users add keys, who must not end a lease in this way.
-func (c *Call) JudgeLease(ref LeaseRef, user Rights) Call {
+func (c *Call) AuthorizeLease(ref LeaseRef, user Rights) Call {
 	return c.aboutLease(NeedsCaller, func(tx Tx) Reply {
 		if c.Spec.Is(Explicit) {
 			return c.authorizeEtcdKeys(ref.describeEtcd(tx, true).KVs, user)

@@ -87,18 +87,18 @@ func (d *Dispatcher) authorizeLeases(call *command.Call, user *acl.User) *comman
 	if !call.Spec.Is(command.NeedsCaller) || user == nil || user.Unlimited() {
 		return nil
 	}
-	authorized := *call // JudgeLease keeps its receiver; without the copy, every command would be allocated
+	authorized := *call // AuthorizeLease keeps its receiver; without the copy, every command would be allocated
 	leases, revokes := call.Leases()
 	var denied []command.LeaseRef
 	for _, lease := range leases {
 		if !revokes && d.keepers.has(keeper{user, lease}) {
 			continue
 		}
-		switch lost := d.backend.Peek(authorized.JudgeLease(lease, user)); {
+		switch lost := d.backend.Peek(authorized.AuthorizeLease(lease, user)); {
 		case revokes && lost.Cause() == command.CauseUnordered:
 			return &lost
 		case revokes && lost.Int() == 0:
-			*call = call.Judged(&lost)
+			*call = call.Authorized(&lost)
 		case lost.IsErr(): // this node's trouble must not cost a lease
 		case lost.Int() != 0:
 			denied = append(denied, lease)
