@@ -17,13 +17,13 @@ import (
 // answerHead has the fields that every answer has. It is the whole answer to a request that only
 // needs a yes or a no. An answer that involves other nodes sets only ClusterID, OK and Reason.
 type answerHead struct {
-	ClusterID string            `json:"cluster_id,omitempty"`
-	Prepared  *datadir.Founders `json:"prepared,omitempty"`
-	Removed   bool              `json:"removed,omitempty"`
-	Joined    bool              `json:"joined,omitempty"` // identity.Joined
-	OK        bool              `json:"ok"`
-	Reason    string            `json:"reason,omitempty"`    // why OK is false
-	MaxLevel  int               `json:"max_level,omitempty"` // as in Status; 0 from a release without levels
+	ClusterID string                `json:"cluster_id,omitempty"`
+	Prepared  *datadir.BootstrapSet `json:"prepared,omitempty"`
+	Removed   bool                  `json:"removed,omitempty"`
+	Joined    bool                  `json:"joined,omitempty"` // identity.Joined
+	OK        bool                  `json:"ok"`
+	Reason    string                `json:"reason,omitempty"`    // why OK is false
+	MaxLevel  int                   `json:"max_level,omitempty"` // as in Status; 0 from a release without levels
 }
 
 func (a *answerHead) refuse(format string, args ...any) {
@@ -162,7 +162,7 @@ type (
 
 	// prepareRequest asks a node to agree to a bootstrap set.
 	prepareRequest struct {
-		Set *datadir.Founders `json:"set,omitempty"`
+		Set *datadir.BootstrapSet `json:"set,omitempty"`
 	}
 	prepareAnswer struct {
 		answerHead

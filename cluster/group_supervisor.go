@@ -209,7 +209,7 @@ func (g *Group) watchdog() {
 }
 
 // bootstrap gives raft its first configuration. If raft has one already, nothing changes.
-func (g *Group) bootstrap(ctx context.Context, members []datadir.Founder) error {
+func (g *Group) bootstrap(ctx context.Context, members []datadir.BootstrapMember) error {
 	s := g.instance()
 	if s == nil {
 		return ErrClosed

@@ -55,7 +55,7 @@ type bootstrapper struct {
 	identity *datadir.IdentityStore
 	members  func() []gossip.Member // the other nodes that are alive
 	send     sender
-	found    func(ctx context.Context, members []datadir.Founder) error // bootstraps raft
+	found    func(ctx context.Context, members []datadir.BootstrapMember) error // bootstraps raft
 	log      *slog.Logger
 
 	founded bool // b.found(…) has succeeded in this process
@@ -101,8 +101,8 @@ func (b *bootstrapper) finish(ctx context.Context, id *datadir.Identity) error {
 
 // propose creates a set and agrees to it, if this node has the smallest id. Otherwise it returns
 // nil.
-func (b *bootstrapper) propose(ctx context.Context) (*datadir.Founders, error) {
-	fresh := []datadir.Founder{{ID: b.self}}
+func (b *bootstrapper) propose(ctx context.Context) (*datadir.BootstrapSet, error) {
+	fresh := []datadir.BootstrapMember{{ID: b.self}}
 	for _, m := range b.members() {
 		if m.ClusterID != "" {
 			return nil, nil // a cluster exists, and its leader will welcome this node
@@ -111,7 +111,7 @@ func (b *bootstrapper) propose(ctx context.Context) (*datadir.Founders, error) {
 			if err := checkNameIsFree(fresh, m.ID); err != nil {
 				return nil, err
 			}
-			fresh = append(fresh, datadir.Founder{ID: m.ID})
+			fresh = append(fresh, datadir.BootstrapMember{ID: m.ID})
 		}
 	}
 	if len(fresh) < b.expect {
@@ -131,19 +131,19 @@ func (b *bootstrapper) propose(ctx context.Context) (*datadir.Founders, error) {
 	return b.agreeFirst(fresh)
 }
 
-func checkNameIsFree(fresh []datadir.Founder, id string) error {
-	if slices.ContainsFunc(fresh, func(f datadir.Founder) bool { return datadir.NameOf(f.ID) == datadir.NameOf(id) }) {
+func checkNameIsFree(fresh []datadir.BootstrapMember, id string) error {
+	if slices.ContainsFunc(fresh, func(f datadir.BootstrapMember) bool { return datadir.NameOf(f.ID) == datadir.NameOf(id) }) {
 		return fmt.Errorf("two new nodes are called %s: give one of them another id", datadir.NameOf(id))
 	}
 	return nil
 }
 
-func compareFounders(x, y datadir.Founder) int { return strings.Compare(x.ID, y.ID) }
+func compareFounders(x, y datadir.BootstrapMember) int { return strings.Compare(x.ID, y.ID) }
 
 // agreeFirst makes a set of the given members, and agrees to it. It returns nil if this node is no
 // longer free to do so.
-func (b *bootstrapper) agreeFirst(fresh []datadir.Founder) (*datadir.Founders, error) {
-	set := &datadir.Founders{ClusterID: uuid.New().String(), Members: fresh, Standbys: b.standbysAmong(fresh)}
+func (b *bootstrapper) agreeFirst(fresh []datadir.BootstrapMember) (*datadir.BootstrapSet, error) {
+	set := &datadir.BootstrapSet{ClusterID: uuid.New().String(), Members: fresh, Standbys: b.standbysAmong(fresh)}
 	err := b.identity.Update(func(id *datadir.Identity) error {
 		if id.ClusterID != "" || id.Prepared != nil {
 			set = nil // another node's proposal has arrived meanwhile
@@ -159,7 +159,7 @@ func (b *bootstrapper) agreeFirst(fresh []datadir.Founder) (*datadir.Founders, e
 }
 
 // standbysAmong returns the founders whose votes would let one zone stop the cluster.
-func (b *bootstrapper) standbysAmong(fresh []datadir.Founder) (ids []string) {
+func (b *bootstrapper) standbysAmong(fresh []datadir.BootstrapMember) (ids []string) {
 	zones := map[string]string{b.self: b.zone}
 	for _, m := range b.members() {
 		zones[m.ID] = m.Zone
@@ -176,7 +176,7 @@ func (b *bootstrapper) standbysAmong(fresh []datadir.Founder) (ids []string) {
 
 // pursue asks the other members of a set to agree, as this node has done. When all have agreed, it
 // founds the cluster.
-func (b *bootstrapper) pursue(ctx context.Context, set *datadir.Founders) (done bool, err error) {
+func (b *bootstrapper) pursue(ctx context.Context, set *datadir.BootstrapSet) (done bool, err error) {
 	var others []string
 	for _, m := range set.Members {
 		if m.ID != b.self {
@@ -222,13 +222,13 @@ func (b *bootstrapper) pursue(ctx context.Context, set *datadir.Founders) (done 
 
 // hasMajorityWithout reports whether the founders that are not lost are most of the set, and most
 // of its voters.
-func hasMajorityWithout(set *datadir.Founders, lost []string) bool {
+func hasMajorityWithout(set *datadir.BootstrapSet, lost []string) bool {
 	lostVoters := slices.DeleteFunc(slices.Clone(lost), func(id string) bool { return slices.Contains(set.Standbys, id) })
 	return 2*len(lost) < len(set.Members) && 2*len(lostVoters) < len(set.Members)-len(set.Standbys)
 }
 
 // decide makes this node a member of the cluster to which all have agreed.
-func (b *bootstrapper) decide(ctx context.Context, set *datadir.Founders) error {
+func (b *bootstrapper) decide(ctx context.Context, set *datadir.BootstrapSet) error {
 	err := b.identity.Update(func(id *datadir.Identity) error {
 		if id.ClusterID == "" && (id.Prepared == nil || id.Prepared.ClusterID != set.ClusterID) {
 			return fmt.Errorf("%w: all other bootstrap members have agreed to cluster %s, but this node has not", ErrIdentity, set.ClusterID)
@@ -248,7 +248,7 @@ func (b *bootstrapper) decide(ctx context.Context, set *datadir.Founders) error 
 
 // withdraw cancels this node's agreement to a set, once another member has promised never to agree
 // to that set.
-func (b *bootstrapper) withdraw(ctx context.Context, set *datadir.Founders, from string) error {
+func (b *bootstrapper) withdraw(ctx context.Context, set *datadir.BootstrapSet, from string) error {
 	a, err := ask(ctx, b.send, from, rejectRequest{ClusterID: set.ClusterID})
 	if err != nil {
 		return err
@@ -277,7 +277,7 @@ func (b *bootstrapper) succeeded(ids []string) bool {
 // rivaled reports whether there is another cluster, or whether other nodes could found one together
 // with the lost members. These may have agreed to that before they lost their disks, or their
 // successors may do so now. Nodes of --join that are missing count too.
-func (b *bootstrapper) rivaled(set *datadir.Founders, lost []string) bool {
+func (b *bootstrapper) rivaled(set *datadir.BootstrapSet, lost []string) bool {
 	others := len(lost) + b.unseen()
 	for _, m := range b.members() {
 		if m.ClusterID != "" && m.ClusterID != set.ClusterID {
@@ -295,7 +295,7 @@ func (b *bootstrapper) rivaled(set *datadir.Founders, lost []string) bool {
 }
 
 // prepare answers a proposal.
-func (b *bootstrapper) prepare(set *datadir.Founders, a *prepareAnswer) error {
+func (b *bootstrapper) prepare(set *datadir.BootstrapSet, a *prepareAnswer) error {
 	if set == nil || set.ClusterID == "" || !set.Has(b.self) {
 		a.refuse("the proposed set does not contain %s", b.self)
 		return nil

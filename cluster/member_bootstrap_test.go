@@ -82,7 +82,7 @@ func (f *foundry) start(n *founder) {
 		met:     func() []gossip.Member { return nil },
 		members: func() []gossip.Member { return f.seen(n) },
 		send:    func(_ context.Context, id string, x exchange) error { return f.deliver(n, id, x) },
-		found: func(_ context.Context, members []datadir.Founder) error {
+		found: func(_ context.Context, members []datadir.BootstrapMember) error {
 			n.founded = append(n.founded, fmt.Sprint(members))
 			return nil
 		},
@@ -219,7 +219,7 @@ func TestNodesThatExpectAnotherNumberDoNotCount(t *testing.T) {
 func TestCrashAfterTheDecision(t *testing.T) {
 	f := newFoundry(t)
 	a := f.add("a", 1)
-	a.boot.found = func(context.Context, []datadir.Founder) error { return errors.New("the process dies here") }
+	a.boot.found = func(context.Context, []datadir.BootstrapMember) error { return errors.New("the process dies here") }
 	f.converge()
 	if a.identity.Get().ClusterID == "" {
 		t.Fatal("nothing was decided")
@@ -244,15 +244,15 @@ func (f *foundry) agree(id, cluster string, members ...string) {
 	agreeTo(f.t, f.nodes[id].identity, setOf(cluster, members...))
 }
 
-func setOf(cluster string, members ...string) *datadir.Founders {
-	set := &datadir.Founders{ClusterID: cluster}
+func setOf(cluster string, members ...string) *datadir.BootstrapSet {
+	set := &datadir.BootstrapSet{ClusterID: cluster}
 	for _, id := range members {
-		set.Members = append(set.Members, datadir.Founder{ID: id})
+		set.Members = append(set.Members, datadir.BootstrapMember{ID: id})
 	}
 	return set
 }
 
-func agreeTo(t *testing.T, identity *datadir.IdentityStore, set *datadir.Founders) {
+func agreeTo(t *testing.T, identity *datadir.IdentityStore, set *datadir.BootstrapSet) {
 	t.Helper()
 	must(t, identity.Update(func(id *datadir.Identity) error { id.Prepared = set; return nil }))
 }
@@ -583,13 +583,13 @@ func TestFounderThatLostItsDiskTakesItsPlace(t *testing.T) {
 	t.Parallel()
 	clustertest.InVirtualTime(t, func(t *testing.T) {
 		c := newTestCluster(t, nil)
-		set := &datadir.Founders{ClusterID: uuid.New().String()}
+		set := &datadir.BootstrapSet{ClusterID: uuid.New().String()}
 		var identities []*datadir.IdentityStore
 		for _, name := range []string{"n1", "n2", "n3"} {
 			identity, err := datadir.OpenIdentity(vfs.OS(), filepath.Join(c.dir, name), name)
 			must(t, err)
 			identities = append(identities, identity)
-			set.Members = append(set.Members, datadir.Founder{ID: identity.Get().ID})
+			set.Members = append(set.Members, datadir.BootstrapMember{ID: identity.Get().ID})
 		}
 		for _, identity := range identities {
 			agreeTo(t, identity, set)

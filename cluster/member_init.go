@@ -105,7 +105,7 @@ func (n *Node) whyNotFresh() string {
 }
 
 // awaitFounding waits a short time until the cluster exists and has a leader.
-func (n *Node) awaitFounding(ctx context.Context, set *datadir.Founders) AdminResult {
+func (n *Node) awaitFounding(ctx context.Context, set *datadir.BootstrapSet) AdminResult {
 	n.wake.Notify()
 	ctx, cancel := context.WithTimeout(ctx, initTimeout)
 	defer cancel()
@@ -133,7 +133,7 @@ func (b *bootstrapper) proposeAll(ctx context.Context, nodes int) error {
 	if b.suspectsCluster() {
 		return errors.New("nodes that do not answer may be in a cluster")
 	}
-	fresh := []datadir.Founder{{ID: b.self}}
+	fresh := []datadir.BootstrapMember{{ID: b.self}}
 	var others []string
 	for _, m := range b.members() {
 		if m.NonVoter || m.Removed {
@@ -142,7 +142,7 @@ func (b *bootstrapper) proposeAll(ctx context.Context, nodes int) error {
 		if err := checkNameIsFree(fresh, m.ID); err != nil {
 			return err
 		}
-		fresh, others = append(fresh, datadir.Founder{ID: m.ID}), append(others, m.ID)
+		fresh, others = append(fresh, datadir.BootstrapMember{ID: m.ID}), append(others, m.ID)
 	}
 	switch {
 	case len(fresh) < nodes:

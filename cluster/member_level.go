@@ -233,7 +233,7 @@ func (l *levels) survey(c *census, o *levelOutlook) (members []downgrade.Member)
 			reasons, o.held = append(reasons, holdsLevel(name, a.MaxLevel)), o.held || a.MaxLevel <= o.present
 		}
 		founder := a.Prepared != nil && a.Prepared.ClusterID == a.ClusterID
-		members = append(members, downgrade.Member{Upgrade: a.Upgrade, Promised: a.Promised, Founder: founder})
+		members = append(members, downgrade.Member{Upgrade: a.Upgrade, Promised: a.Promised, BootstrapMember: founder})
 	}
 	slices.Sort(reasons)
 	o.reason = strings.Join(reasons, "; ")

@@ -26,7 +26,7 @@ func TestIdentityIsKept(t *testing.T) {
 	if id == "" {
 		t.Fatal("no id was generated")
 	}
-	set := &Founders{ClusterID: "c1", Members: []Founder{{"a"}}}
+	set := &BootstrapSet{ClusterID: "c1", Members: []BootstrapMember{{"a"}}}
 	must(t, s.Update(func(id *Identity) error { id.Prepared, id.Never = set, []string{"x"}; return nil }))
 	if err := s.Update(func(id *Identity) error { id.ClusterID = "lost"; return errors.New("no") }); err == nil {
 		t.Error("the error of a change is lost")

@@ -52,8 +52,8 @@ type Member struct {
 	// Upgrade is nil if the member runs release 0.7 or an earlier one, which never waits.
 	Upgrade *Upgrade
 	// Promised is the level that its directory has agreed to.
-	Promised int
-	Founder  bool
+	Promised        int
+	BootstrapMember bool
 }
 
 // Why the level rises without anybody asking for it.
@@ -71,7 +71,7 @@ func Decide(level int, members []Member, now int64) (cause string, until int64) 
 		if m.Promised > level { // the earlier version refuses that directory already
 			return interrupted, 0
 		}
-		founded = founded || m.Founder
+		founded = founded || m.BootstrapMember
 		if m.Upgrade == nil {
 			continue
 		}

@@ -5,9 +5,11 @@ import "testing"
 func TestWhenTheDowngradeWindowCloses(t *testing.T) {
 	const day, now = 86_400_000, 100 * 86_400_000
 	waits := func(days int64) Member {
-		return Member{Upgrade: &Upgrade{Level: 6, Since: now - days*day}, Founder: true}
+		return Member{Upgrade: &Upgrade{Level: 6, Since: now - days*day}, BootstrapMember: true}
 	}
-	born := func(founder bool) Member { return Member{Upgrade: &Upgrade{Level: 6, Born: true}, Founder: founder} }
+	born := func(founder bool) Member {
+		return Member{Upgrade: &Upgrade{Level: 6, Born: true}, BootstrapMember: founder}
+	}
 	for name, c := range map[string]struct {
 		level    int
 		members  []Member
@@ -19,7 +21,7 @@ func TestWhenTheDowngradeWindowCloses(t *testing.T) {
 		"one does not know the time":   {5, []Member{waits(30), {Upgrade: &Upgrade{Level: 6}}}, "", 7},
 		"one has promised":             {5, []Member{waits(1), {Upgrade: &Upgrade{Level: 6}, Promised: 6}}, interrupted, 0},
 		"a new cluster":                {0, []Member{born(true), born(false)}, newCluster, 0},
-		"a new cluster, partly of 0.7": {0, []Member{born(true), {Founder: true}}, newCluster, 0},
+		"a new cluster, partly of 0.7": {0, []Member{born(true), {BootstrapMember: true}}, newCluster, 0},
 		"a new node joins 0.2":         {0, []Member{waits(1), born(false)}, "", 7},
 		"new nodes have replaced 0.2":  {0, []Member{born(false), born(false)}, "", 7},
 		"a founder was held at 5":      {5, []Member{born(true), born(true)}, "", 7},
