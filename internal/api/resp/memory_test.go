@@ -83,7 +83,7 @@ func TestAllThatAClientMakesTheServerKeepIsCounted(t *testing.T) {
 // makes room for a million. Many such clients wait for their CPU slots at once.
 func TestArgumentsThatWaitForACPUSlotAreCounted(t *testing.T) {
 	busy := cpulimit.New(1)
-	srv := start(t, Config{Turns: busy, ClientMemory: 512 << 10}, newFake())
+	srv := start(t, Config{CPUSlots: busy, ClientMemory: 512 << 10}, newFake())
 	slot := busy.Slot()
 	slot.Take()
 	defer slot.End()
@@ -113,7 +113,7 @@ func TestLinesThatWaitForAMonitorAreCounted(t *testing.T) {
 // so many arguments, as for other work that takes long.
 func TestReadingAMillionArgumentsLeavesTimeForOthers(t *testing.T) {
 	busy := cpulimit.New(1)
-	srv := start(t, Config{Turns: busy}, newFake())
+	srv := start(t, Config{CPUSlots: busy}, newFake())
 	slot := busy.Slot()
 	slot.Take()
 	long, short := dial(t, srv), dial(t, srv)

@@ -91,9 +91,9 @@ type Config struct {
 
 	// MaxValueBytes limits values. A longer argument is refused, and the connection stays open.
 	MaxValueBytes int
-	// Turns limits how many connections parse commands with very many arguments at the same time,
-	// so that short commands do not wait for a processor.
-	Turns *cpulimit.Turns
+	// CPUSlots limits how many connections parse commands with very many arguments at the same
+	// time, so that short commands do not wait for a processor.
+	CPUSlots *cpulimit.Limiter
 	// MaxCommandBytes limits all arguments of one command together, with 24 bytes of overhead for
 	// each, because a command is one entry of the log. Default 32 MiB, or more if a value of
 	// MaxValueBytes needs more.

@@ -370,7 +370,7 @@ func (c *session) next() (wire.Event, error) {
 		return event, err
 	}
 	c.inlet.Taken()
-	slot := c.srv.cfg.Turns.Slot()
+	slot := c.srv.cfg.CPUSlots.Slot()
 	defer slot.End()
 	for event == wire.Part {
 		// The list of arguments grows in large steps. So each is counted before it is taken, and a

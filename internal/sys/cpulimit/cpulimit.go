@@ -21,9 +21,6 @@ type Limiter struct {
 	crowd   crowd
 }
 
-// Turns is the name that Limiter has in the fields of released types.
-type Turns = Limiter
-
 // New returns a Limiter for a process that has the given number of processors.
 func New(processors int) *Limiter {
 	return &Limiter{slots: make(chan struct{}, max(1, processors/2))}
