@@ -194,6 +194,6 @@ func (p pending) gets(want string, d time.Duration) {
 }
 
 func quick(c *tester) *tester {
-	c.Quick = true
+	c.FailFast = true
 	return c
 }

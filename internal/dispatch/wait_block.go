@@ -15,7 +15,7 @@ package dispatch
 //
 // A command that takes nothing, such as XREAD, always makes an attempt in place of the look. In any
 // state a request to the leader may fail. That begins an outage, and the command asks again until
-// feed.Outage says to give up. Its timeout ends that earlier only for a Quick client.
+// feed.Outage says to give up. Its timeout ends that earlier only for a FailFast client.
 //
 // An attempt is an ordinary command, which the leader evaluates. So this node's data, which may be
 // old, decides only when to try, and never what a client gets. The nil at a timeout is a read too:
@@ -63,7 +63,7 @@ func (c *Client) Await(r Request, mode Mode) command.Reply {
 	c.ForgetAnswers()
 	var batch Batch
 	if refused := c.Add(&batch, r); refused != nil {
-		c.interrupted = c.levels.silent && !c.Quick
+		c.interrupted = c.levels.silent && !c.FailFast
 		return *refused
 	}
 	calls, begin, spent, slept := batch.calls, time.Now(), c.spent, c.slept
@@ -110,7 +110,7 @@ const (
 )
 
 func (c *Client) await(r Request, mode Mode) command.Reply {
-	b := &blocked{c: c, r: r, mode: mode, wait: r.call.Wait(), waiter: waiter{client: c, quick: c.Quick}, listened: time.Now()}
+	b := &blocked{c: c, r: r, mode: mode, wait: r.call.Wait(), waiter: waiter{client: c, failFast: c.FailFast}, listened: time.Now()}
 	if b.wait.Timeout > 0 {
 		b.deadline = b.listened.Add(b.wait.Timeout)
 	}
@@ -372,10 +372,10 @@ func (b *blocked) runIfAny(call command.Call) command.Reply {
 	return b.run(call)
 }
 
-// outlasts reports whether the command goes on after a reply. A Quick client gets a refusal at once,
-// unless its wait has begun.
+// outlasts reports whether the command goes on after a reply. A FailFast client gets a refusal at
+// once, unless its wait has begun.
 func (b *blocked) outlasts(reply *command.Reply) bool {
-	return mayPass(reply) && (!b.c.Quick || b.state == waiting && !b.mode.Redirect)
+	return mayPass(reply) && (!b.c.FailFast || b.state == waiting && !b.mode.Redirect)
 }
 
 // run is Client.Run for one attempt, which does not count in the statistics.
@@ -489,7 +489,7 @@ func (b *blocked) retryAfter(refusal *command.Reply) *command.Reply {
 	if refusal == CutOff { // the waiters behind this one do not watch the feed
 		b.c.d.waiting.endBehind(&b.waiter, &b.outage)
 	}
-	if b.late() && b.c.Quick || b.outage.TooLong(b.c.LeaderWait()) {
+	if b.late() && b.c.FailFast || b.outage.TooLong(b.c.LeaderWait()) {
 		return refusal
 	}
 	return b.pause(retryPause)

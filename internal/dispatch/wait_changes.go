@@ -119,7 +119,7 @@ func (c *Client) awaitEvents(r *Request, w *watch) (events []feed.Event, refused
 		}
 		switch {
 		case err != nil: // this node cannot read its log, which is no reason for the program to end
-			c.interrupted = !c.Quick
+			c.interrupted = !c.FailFast
 			return nil, c.feedFailed(err)
 		case len(events) > 0:
 			return events, nil

@@ -47,7 +47,7 @@ type waitQueue struct {
 // waiter is a command in its queues. A command that only reads stands in none.
 type waiter struct {
 	client    *Client
-	quick     bool     // the client is Quick
+	failFast  bool     // the client is FailFast
 	keys      [][]byte // as they are stored
 	names     []queueName
 	positions []position // one for each name
@@ -311,7 +311,7 @@ func (qs *waitQueues) endBehind(w *waiter, outage *feed.Outage) {
 			continue
 		}
 		for next := p.at.Next(); next != nil; next = next.Next() {
-			if other := waiterAt(next); outage.TooLong(other.client.d.leaderWait(other.quick)) {
+			if other := waiterAt(next); outage.TooLong(other.client.d.leaderWait(other.failFast)) {
 				other.endLocked(CutOff)
 			}
 		}

@@ -29,7 +29,7 @@ func (s *Server) serveProfile(w nethttp.ResponseWriter, r *nethttp.Request) {
 		Addr: from, Port: "HTTP", Local: resp.Local(r.RemoteAddr, fmt.Sprint(own)), Certified: r.TLS != nil && len(r.TLS.VerifiedChains) > 0,
 	})
 	defer client.Close()
-	client.Quick = true
+	client.FailFast = true
 	client.Look()
 	if name, password, given := r.BasicAuth(); given {
 		if refused := client.Login("AUTH", cmp.Or(name, acl.Default), password); refused != nil {

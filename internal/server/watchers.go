@@ -24,7 +24,7 @@ func (s *Server) mayWatch(r *nethttp.Request) bool {
 	}
 	client := s.dispatcher.NewClient(r.Context(), dispatch.Origin{Addr: from, Port: "HTTP"})
 	defer client.Close()
-	client.Quick = true
+	client.FailFast = true
 	client.Look()
 	name, password, given := r.BasicAuth()
 	if _, unauthenticated := client.Unauthenticated(); !unauthenticated {

@@ -70,9 +70,9 @@ func serveCommands(v *web.Request) {
 		May     []bool  `json:"may"`
 		AgeMS   int64   `json:"age_ms"`
 	}
-	v.Client.Quick = true // a person is waiting, and must hear at once that there is no leader
-	defer func() {        // the connection keeps its client for the next request, which may be of another API
-		v.Client.Quick = false
+	v.Client.FailFast = true // a person is waiting, and must hear at once that there is no leader
+	defer func() {           // the connection keeps its client for the next request, which may be of another API
+		v.Client.FailFast = false
 		v.Client.Select(0)
 	}()
 	run := runner{v: v, mode: dispatch.Mode{Stale: req.stale, MaxAge: -1}}

@@ -78,8 +78,8 @@ func (r *request) indexOf(v *view, seen uint64) uint64 {
 
 // await returns when a view may have changed. If again is false, the query must not wait any more.
 func (r *request) await(permit [][]byte, v *view, deadline time.Time) (again, ok bool) {
-	r.Client.Quick = true // a stale query must not be held, and any other is held by its next read
-	defer func() { r.Client.Quick = false }()
+	r.Client.FailFast = true // a stale query must not be held, and any other is held by its next read
+	defer func() { r.Client.FailFast = false }()
 	admitted, refused := r.Client.Admit(permit)
 	for filter, after := v.filter(), v.revision; refused == nil; {
 		var hit bool

@@ -122,7 +122,7 @@ func (c *call) admit() error {
 func (c *call) run() (err error) {
 	m := c.method
 	c.session = c.conn.takeSession(c.login)
-	c.session.client.Quick = c.needsLeader
+	c.session.client.FailFast = c.needsLeader
 	c.conn.owner.Memory.Take(callBytes)
 	stop := c.watchClient()
 	defer func() {

@@ -90,7 +90,7 @@ const maxRenewals = 1024
 // As in etcd, a lease that the user may not renew ends the stream. That happens only after a pause,
 // so that the client's other leases do not end with it.
 func (c *call) keepAlive() error {
-	c.session.client.Quick = false // the time of the leases says how long a renewal waits
+	c.session.client.FailFast = false // the time of the leases says how long a renewal waits
 	requests := requestsOf[pb.LeaseKeepAliveRequest](c, maxRenewals)
 	var shortest time.Duration
 	var denied <-chan time.Time

@@ -102,7 +102,7 @@ func (c *session) connection(r dispatch.Request) {
 		c.nowhere, c.mute, c.skip = false, false, 0
 		c.independent, c.wantsFarewell = false, false
 		c.listener.Reset()
-		c.listener.Quick.Store(false)
+		c.listener.FailFast.Store(false)
 		c.caching = caching{}
 		c.client.Reset() // no line of MONITOR arrives after this
 		c.monitor = nil
@@ -188,7 +188,7 @@ func (c *session) hello(args [][]byte) {
 	}
 	if bad != nil {
 		c.reply(*bad)
-		if c.client.Quick && bad.Outcome() == command.OutcomeNoLeader {
+		if c.client.FailFast && bad.Outcome() == command.OutcomeNoLeader {
 			// Up to release 0.9, the SDK ignores that reply, and would go on without its login. It
 			// does report an ERR for the next command of its greeting, and dials again.
 			_, reason, _ := strings.Cut(bad.Text(), " ")

@@ -136,7 +136,7 @@ func (c *session) dropInsteadOf(r *command.Reply) {
 func (c *session) prefersCloseTo(r *command.Reply) bool {
 	refused := command.IsNotApplied(r)
 	switch {
-	case c.client.Quick: // it can try another node
+	case c.client.FailFast: // it can try another node
 		return false
 	case refused && (c.srv.closed() || c.client.Removed()): // only a new connection cures this
 		return true

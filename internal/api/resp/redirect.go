@@ -24,7 +24,7 @@ func (c *session) capabilities(names [][]byte) command.Reply {
 			c.mode.Redirect = true
 		case command.IsWord(name, "FAREWELL"):
 			c.wantsFarewell = true
-			c.beQuick()
+			c.failFast()
 		case command.IsWord(name, "INDEPENDENT"):
 			c.independent = true
 		case command.IsWord(name, "REDELIVER") && c.deliveries != nil:
@@ -37,10 +37,10 @@ func (c *session) capabilities(names [][]byte) command.Reply {
 	return reply
 }
 
-// beQuick makes the node refuse the client's commands instead of holding them.
-func (c *session) beQuick() {
-	c.client.Quick = true
-	c.listener.Quick.Store(true)
+// failFast makes the node refuse the client's commands instead of holding them.
+func (c *session) failFast() {
+	c.client.FailFast = true
+	c.listener.FailFast.Store(true)
 }
 
 // sdkGreeting is a part of what the Go SDK of every release since 0.2 sends together with HELLO.
@@ -51,6 +51,6 @@ var sdkGreeting = []byte("$6\r\nCLIENT\r\n$4\r\nCAPA\r\n$8\r\nFAREWELL\r\n")
 func (c *session) noticeSDK() {
 	const greetingBytes = 128
 	if next := c.parser.Unparsed(); bytes.Contains(next[:min(len(next), greetingBytes)], sdkGreeting) {
-		c.beQuick()
+		c.failFast()
 	}
 }

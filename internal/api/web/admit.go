@@ -84,9 +84,9 @@ func (v *Request) admit() *refusal {
 		c.client.NoteCertificate(who.certified)
 	}
 	v.Client = c.client
-	v.Client.Quick = !strings.HasPrefix(r.URL.Path, "/v1/") // the console must show the trouble, not wait
+	v.Client.FailFast = !strings.HasPrefix(r.URL.Path, "/v1/") // the console must show the trouble, not wait
 	v.Client.OutageWait = 0
-	if !v.Client.Quick && !strings.HasPrefix(r.URL.Path, "/v1/changes") { // Consul's own routes
+	if !v.Client.FailFast && !strings.HasPrefix(r.URL.Path, "/v1/changes") { // Consul's own routes
 		v.Client.OutageWait = v.Client.LeaderWait()
 	}
 	refused := v.logIn()

@@ -228,7 +228,7 @@ func (h *Hub) outlast(ctx context.Context, f Feed) {
 		}
 		if outage.TooLong(0) {
 			h.during(ctx, func() {
-				h.dropLocked(&h.stats.CutOff, feed.ErrCutOff, func(l *Listener) bool { return l.tracking != nil || l.Quick.Load() })
+				h.dropLocked(&h.stats.CutOff, feed.ErrCutOff, func(l *Listener) bool { return l.tracking != nil || l.FailFast.Load() })
 			})
 		}
 	}

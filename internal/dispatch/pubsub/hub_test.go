@@ -293,7 +293,7 @@ func TestSubscriberWaitsForALeaderButACacheDoesNot(t *testing.T) {
 		subscriber, sdk, cache := connect(), connect(), connect()
 		subscriber.hub.cfg.LeaderWait = func() time.Duration { return time.Minute }
 		subscriber.Subscribe(Channel, "c")
-		sdk.Quick.Store(true)
+		sdk.FailFast.Store(true)
 		sdk.Subscribe(Channel, "c")
 		cache.StartTracking(Tracking{})
 		f.fail(feed.ErrCutOff)

@@ -55,8 +55,8 @@ type Listener struct {
 	owner Owner
 	// Audience decides which announcements the listener gets. The owner sets it at the beginning.
 	Audience Audience
-	// Quick keeps the listener from waiting for a leader; see Config.LeaderWait.
-	Quick atomic.Bool
+	// FailFast keeps the listener from waiting for a leader; see Config.LeaderWait.
+	FailFast atomic.Bool
 
 	// The owner changes these with the hub's lock held, and may read them without it.
 	subscriptions [Shard + 1]map[string]bool // true: it gets messages from the log
