@@ -88,7 +88,7 @@ func (v *supervisor) run(ctx context.Context) error {
 		}
 		v.current.Store(s)
 		v.stopped = false
-		if now := s.clusterID(); v.cfg.guest && served != "" && now != "" && now != served { // its client refuses that cluster
+		if now := s.clusterID(); v.cfg.embedded && served != "" && now != "" && now != served { // its client refuses that cluster
 			return fmt.Errorf("the data directory %s was replaced by one of cluster %s, as by a late mount; "+
 				"what this node has acknowledged so far is in cluster %s, whose directory is below the mount", v.cfg.DataDir, now, served)
 		}

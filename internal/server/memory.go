@@ -24,7 +24,7 @@ func (s *Server) newHeadroom() *headroom.Budget {
 		return nil
 	}
 	collect, idle := debug.FreeOSMemory, func() int64 { return 0 }
-	if s.cfg.guest { // the host decides when its heap is collected, and keeps what that frees
+	if s.cfg.embedded { // the host decides when its heap is collected, and keeps what that frees
 		collect, idle = nil, machine.IdleHeapBytes
 	}
 	budget := headroom.NewBudget(func() int64 { return machine.SpareMemory("/") }, collect)

@@ -74,7 +74,7 @@ func (s *Server) fitVolume() {
 // volatileStorage returns the kind of storage if the store or the votes are kept only in memory. It
 // returns "" for the nodes of "raftcask dev" and of Go tests, whose data is meant to be lost.
 func (c *Config) volatileStorage() string {
-	embeddedInTest, simulated := c.guest && testing.Testing(), c.Host.Usage != nil
+	embeddedInTest, simulated := c.embedded && testing.Testing(), c.Host.Usage != nil
 	if c.Dev || embeddedInTest || simulated {
 		return ""
 	}

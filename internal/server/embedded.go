@@ -15,18 +15,18 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// Guest is a node in the process of another program. It registers nothing for the whole process,
+// Embedded is a node in the process of another program. It registers nothing for the whole process,
 // and it can end without the process.
-type Guest struct{ first *Server }
+type Embedded struct{ first *Server }
 
-// StartGuest is Start for a Guest.
-func StartGuest(ctx context.Context, cfg Config) (*Guest, error) {
-	cfg.guest, cfg.newName = true, nameOfAddr(cfg.Gossip)
+// StartEmbedded is Start for an Embedded node.
+func StartEmbedded(ctx context.Context, cfg Config) (*Embedded, error) {
+	cfg.embedded, cfg.newName = true, nameOfAddr(cfg.Gossip)
 	s, err := Start(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
-	return &Guest{s}, nil
+	return &Embedded{s}, nil
 }
 
 // nameOfAddr returns a name by which a node that has lost its directory takes its old place. It is
@@ -46,22 +46,22 @@ func nameOfAddr(gossip Address) string {
 	return name
 }
 
-func (g *Guest) current() *Server { return g.first.supervisor.current.Load() }
+func (g *Embedded) current() *Server { return g.first.supervisor.current.Load() }
 
 // Wait is Server.Wait. After an error, call Abort instead of Stop.
-func (g *Guest) Wait(ctx context.Context) error { return g.first.Wait(ctx) }
+func (g *Embedded) Wait(ctx context.Context) error { return g.first.Wait(ctx) }
 
 // Stop is Server.Stop.
-func (g *Guest) Stop(ctx context.Context) error { return g.first.Stop(ctx) }
+func (g *Embedded) Stop(ctx context.Context) error { return g.first.Stop(ctx) }
 
 // CutOff closes all sockets of the node for good, as a crash would.
-func (g *Guest) CutOff() { g.first.supervisor.cutOff() }
+func (g *Embedded) CutOff() { g.first.supervisor.cutOff() }
 
 // Abort ends a node after CutOff, or after an error of Wait. Its sockets are closed already, so the
 // node neither votes, acknowledges nor confirms anything more, and the others see it as crashed.
 // The rest takes as long as a disk hangs. A store whose write has failed is closed without another
 // write.
-func (g *Guest) Abort() error {
+func (g *Embedded) Abort() error {
 	stopped := g.first.supervisor.halt()
 	if stopped {
 		return nil
@@ -76,7 +76,7 @@ func (g *Guest) Abort() error {
 }
 
 // Serves returns nil if the node is a member, and has applied what its leader has committed.
-func (g *Guest) Serves(ctx context.Context) error {
+func (g *Embedded) Serves(ctx context.Context) error {
 	s := g.current()
 	if err := s.closedBecause(); err != nil {
 		return err
@@ -111,7 +111,7 @@ const firstLevelTime = 2 * time.Second
 
 // Addr returns the address that the node tells others for the port of a setting, such as resp-addr.
 // It is empty if the node has no such port.
-func (g *Guest) Addr(setting string) string {
+func (g *Embedded) Addr(setting string) string {
 	switch s := g.current(); setting {
 	case "resp-addr":
 		return s.advertised.resp
@@ -131,7 +131,7 @@ func (g *Guest) Addr(setting string) string {
 }
 
 // Dial connects to the RESP port. It refuses while that is closed: another program may have it.
-func (g *Guest) Dial(ctx context.Context) (net.Conn, error) {
+func (g *Embedded) Dial(ctx context.Context) (net.Conn, error) {
 	s := g.current()
 	if err := s.closedBecause(); err != nil {
 		return nil, err
@@ -144,7 +144,7 @@ func (g *Guest) Dial(ctx context.Context) (net.Conn, error) {
 const initPause = 400 * time.Millisecond
 
 // Init does what "raftcask cluster init" does. If ctx ends first, the error says what is missing.
-func (g *Guest) Init(ctx context.Context) error {
+func (g *Embedded) Init(ctx context.Context) error {
 	missing := "the other nodes have not answered"
 	for more := ctx.Err() == nil; more; more = wait.For(ctx, initPause/2+rand.N(initPause)) {
 		s := g.current()
