@@ -9,7 +9,7 @@ import (
 
 // Without an intact voter, a damaged leader goes on leading, and answers with errors.
 func TestDamagedLeaderCountsOnNodesThatSort(t *testing.T) {
-	c := &census{self: "n1", answers: map[string]stateAnswer{"n2": {LastIndex: 9, Sorting: true}, "n3": {LastIndex: 8}}}
+	c := &memberStates{self: "n1", answers: map[string]stateAnswer{"n2": {LastIndex: 9, Sorting: true}, "n3": {LastIndex: 8}}}
 	for _, id := range []string{"n1", "n2", "n3"} {
 		c.servers = append(c.servers, saferaft.Voter(id))
 	}

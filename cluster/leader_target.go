@@ -21,7 +21,7 @@ type reaches map[string]reply[reachAnswer]
 
 // examineReach is examine. It then asks some of the nodes that have answered to try their links
 // with so many bytes.
-func (s *raftInstance) examineReach(ctx context.Context, bytes int64, ids ...string) (*census, reaches) {
+func (s *raftInstance) examineReach(ctx context.Context, bytes int64, ids ...string) (*memberStates, reaches) {
 	g := s.group
 	c := s.examine(ctx)
 	ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool {
@@ -38,7 +38,7 @@ func (s *raftInstance) examineReach(ctx context.Context, bytes int64, ids ...str
 // objection returns why a node must not get the leadership or a vote by choice, or "". It must reach
 // every voter that the leader can rely on. As the leader it would otherwise cut that voter off, and
 // as a voter it could not elect with it.
-func (all reaches) objection(c *census, id string) string {
+func (all reaches) objection(c *memberStates, id string) string {
 	r, asked := all[id]
 	if !asked || r.err != nil {
 		return "does not say whom it reaches"

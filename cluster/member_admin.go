@@ -240,7 +240,7 @@ func (m *membership) removeLocked(ctx context.Context, s *raftInstance, id strin
 
 // drain lets a living member confirm its popped jobs, which it cannot do after its removal. It
 // returns an error if the removal has become unsafe meanwhile.
-func (m *membership) drain(ctx context.Context, s *raftInstance, c *census, id string) error {
+func (m *membership) drain(ctx context.Context, s *raftInstance, c *memberStates, id string) error {
 	state, answers := c.answers[id]
 	if !answers || state.Impaired != "" || m.group.Level() < keyspace.LevelDeliveries {
 		return nil
@@ -366,7 +366,7 @@ func (m *membership) replace(ctx context.Context, s *raftInstance, req *AdminReq
 func (m *membership) removeReplaced(ctx context.Context, s *raftInstance, old string, req *AdminRequest) (AdminResult, error) {
 	m.changing.Lock()
 	defer m.changing.Unlock()
-	voters := (&census{servers: s.servers()}).voters("")
+	voters := (&memberStates{servers: s.servers()}).voters("")
 	if slices.Contains(voters, old) && len(voters)%2 == 1 && !m.hasStandbyBeside(s, old) {
 		// The operator has probably named an old voter by mistake. If the new node had got its vote
 		// for this replacement, the number of voters would be even.
@@ -391,7 +391,7 @@ func (m *membership) isNew(ctx context.Context, id string) bool {
 // gone already, old is empty. If it stores entries, the standby gets its vote first, so that the
 // cluster never has fewer such voters. If it is lost, it is removed first: otherwise writes
 // could depend on the new voter immediately (package placement).
-func (m *membership) swap(ctx context.Context, s *raftInstance, c *census, old, next string) (AdminResult, error) {
+func (m *membership) swap(ctx context.Context, s *raftInstance, c *memberStates, old, next string) (AdminResult, error) {
 	m.changing.Lock()
 	defer m.changing.Unlock()
 	switch server, isMember := findServer(s.servers(), next); {

@@ -239,7 +239,7 @@ func TestTransferGoesWhereItWasAsked(t *testing.T) {
 func TestTransferToNodeThatIsBehindIsRefused(t *testing.T) {
 	t.Parallel()
 	clustertest.InVirtualTime(t, func(t *testing.T) {
-		c := &census{self: "n1", applied: 1000, answers: map[string]stateAnswer{
+		c := &memberStates{self: "n1", applied: 1000, answers: map[string]stateAnswer{
 			"n2": {LastIndex: 800}, "n3": {LastIndex: 910}, "n4": {LastIndex: 950}, "n5": {LastIndex: 930},
 		}}
 		for _, id := range []string{"n1", "n2", "n3", "n4", "n5"} {
@@ -379,8 +379,8 @@ func TestVoterThatWasAwayReplacesNobody(t *testing.T) {
 
 		// The other node may also get its vote while the command waits for another change.
 		s := leader.group.instance()
-		census := s.examine(t.Context())
-		if r, err := leader.members.swap(t.Context(), s, census, old.ID(), keep.ID()); err != nil || r.Done || len(s.servers()) != 3 {
+		memberStates := s.examine(t.Context())
+		if r, err := leader.members.swap(t.Context(), s, memberStates, old.ID(), keep.ID()); err != nil || r.Done || len(s.servers()) != 3 {
 			t.Errorf("%+v, %v, %d members are left", r, err, len(s.servers()))
 		}
 	})
@@ -395,9 +395,9 @@ func TestRemovedNodeGetsNoVote(t *testing.T) {
 		n4 := c.mustStart("n4", "", 0, leader.GossipAddr())
 		c.awaitReady(n4)
 		s := leader.group.instance()
-		census := s.examine(t.Context())
+		memberStates := s.examine(t.Context())
 		leader.must(t, AdminRequest{Op: AdminRemove, Node: "n4"})
-		_, err1 := leader.members.swap(t.Context(), s, census, old.ID(), n4.ID()) // n4 would take the place of a voter
+		_, err1 := leader.members.swap(t.Context(), s, memberStates, old.ID(), n4.ID()) // n4 would take the place of a voter
 		_, err2 := leader.members.swap(t.Context(), s, nil, "", n4.ID())
 		if !errors.Is(err1, ErrNotApplied) || !errors.Is(err2, ErrNotApplied) {
 			t.Errorf("a removed node gets a vote: %v, %v", err1, err2)

@@ -217,7 +217,7 @@ func (l *levels) try(ctx context.Context, s *raftInstance, need *downgrade.Need,
 
 // survey returns the members, and notes the highest level that all of them support, and who holds
 // the level there.
-func (l *levels) survey(c *census, o *levelOutlook) (members []downgrade.Member) {
+func (l *levels) survey(c *memberStates, o *levelOutlook) (members []downgrade.Member) {
 	o.highest = l.supported()
 	for _, server := range c.servers {
 		o.highest = max(o.present, min(o.highest, c.answers[string(server.ID)].MaxLevel))

@@ -290,7 +290,7 @@ func (m *membership) arrangeVotes(ctx context.Context, s *raftInstance) error {
 
 // nextSteps returns the steps of placement.Next. If all votes are given and all voters are fit, a
 // vote moves by choice. A standby is then left out if it would be a worse voter (leader_target.go).
-func (m *membership) nextSteps(ctx context.Context, s *raftInstance, c *census) []placement.Step {
+func (m *membership) nextSteps(ctx context.Context, s *raftInstance, c *memberStates) []placement.Step {
 	members, voters := m.electorate(c), c.voters("")
 	steps := placement.Next(members, m.cfg.Voters)
 	repair := len(voters) < m.cfg.Voters || slices.ContainsFunc(voters, func(id string) bool { return c.unfit(id) != "" })
@@ -331,7 +331,7 @@ func (m *membership) promote(ctx context.Context, s *raftInstance, id string) er
 }
 
 // noteConditions records the state of each member, and when it began.
-func (m *membership) noteConditions(c *census) {
+func (m *membership) noteConditions(c *memberStates) {
 	for id := range m.conditions {
 		if _, isMember := findServer(c.servers, id); !isMember {
 			delete(m.conditions, id)
@@ -387,7 +387,7 @@ func (m *membership) timeAbsences(ctx context.Context, servers []raft.Server) {
 }
 
 // forgettable returns a standby that may be removed, or "".
-func (m *membership) forgettable(c *census) string {
+func (m *membership) forgettable(c *memberStates) string {
 	silent, last := 0, ""
 	for _, server := range c.servers {
 		id := string(server.ID)
@@ -412,7 +412,7 @@ func (m *membership) forgettable(c *census) string {
 func (m *membership) steadyTime() time.Duration { return 5 * m.cfg.Timing.Stable }
 
 // electorate describes the members for the decision who votes.
-func (m *membership) electorate(c *census) (members []placement.Member) {
+func (m *membership) electorate(c *memberStates) (members []placement.Member) {
 	timeout := m.cfg.Timing.Replace
 	if len(c.voters(""))%2 == 0 {
 		timeout = m.cfg.Timing.Stable

@@ -163,7 +163,7 @@ func TestFollowerThatWasPausedTimesAnAbsenceAnew(t *testing.T) {
 func TestLeaderKeepsItsVote(t *testing.T) {
 	n := &membership{conditions: map[string]condition{"n1": {}, "n2": {}, "n3": {well: true}}, group: new(Group)}
 	n.group.addrs = gossip.NewBook("n1")
-	if got := n.electorate(censusOf("", "")); got[0].State == placement.Lost || got[1].State != placement.Lost {
+	if got := n.electorate(statesOf("", "")); got[0].State == placement.Lost || got[1].State != placement.Lost {
 		t.Errorf("n1 leads, and only n2 is lost, but it finds %+v", got)
 	}
 }
@@ -173,7 +173,7 @@ func TestLeaderKeepsItsVote(t *testing.T) {
 func TestSilentStandbysDoNotPileUp(t *testing.T) {
 	n := &membership{conditions: map[string]condition{}}
 	n.cfg.Timing.Replace, n.cfg.Timing.Forget = time.Minute, time.Hour
-	c := censusOf("s")
+	c := statesOf("s")
 	n.conditions["n2"] = condition{well: true, since: time.Now().Add(-2 * time.Hour)} // a standby that is well must stay
 	for i := range maxSilent + 2 {
 		id := fmt.Sprint("s", i)

@@ -102,7 +102,7 @@ func (m *membership) health(ctx context.Context) *Health {
 }
 
 // awaited returns the standbys that are about to become the second or the third voter.
-func (m *membership) awaited(c *census) (standbys []string) {
+func (m *membership) awaited(c *memberStates) (standbys []string) {
 	voters := c.voters("")
 	for _, server := range c.servers {
 		id := string(server.ID)
@@ -149,8 +149,8 @@ func (h *Health) String() string {
 	return text + "; you may stop " + strings.Join(may, " or ")
 }
 
-// census is the configuration, and the state of its members when this node asked them.
-type census struct {
+// memberStates is the configuration, and the state of its members when this node asked them.
+type memberStates struct {
 	self    string
 	servers []raft.Server
 	applied uint64                 // the last entry that this node had applied before it asked the others
@@ -159,8 +159,8 @@ type census struct {
 }
 
 // examine asks all members for their state.
-func (s *raftInstance) examine(ctx context.Context) *census {
-	c := &census{
+func (s *raftInstance) examine(ctx context.Context) *memberStates {
+	c := &memberStates{
 		self: s.group.nodeID, servers: s.servers(),
 		applied: s.raft.AppliedIndex(), answers: map[string]stateAnswer{}, lacks: map[string]int64{},
 	}
@@ -179,7 +179,7 @@ func (s *raftInstance) examine(ctx context.Context) *census {
 
 // voters returns the ids of all voters except the given one. If the argument is empty, it returns
 // all of them.
-func (c *census) voters(without string) []string {
+func (c *memberStates) voters(without string) []string {
 	var ids []string
 	for _, server := range c.servers {
 		if id := string(server.ID); server.Suffrage == raft.Voter && id != without {
@@ -191,7 +191,7 @@ func (c *census) voters(without string) []string {
 
 // tolerance returns how many nodes a cluster with these voters could lose while writes continue. If
 // the result is negative, there could be no writes even now.
-func (c *census) tolerance(voters []string) int {
+func (c *memberStates) tolerance(voters []string) int {
 	fit := 0
 	for _, id := range voters {
 		if c.unfit(id) == "" {
@@ -204,29 +204,29 @@ func (c *census) tolerance(voters []string) int {
 func quorumOf(voters int) int { return voters/2 + 1 }
 
 // unfit returns why the cluster cannot rely on a node now, or "".
-func (c *census) unfit(id string) string { return c.problem(id, readyLag) }
+func (c *memberStates) unfit(id string) string { return c.problem(id, readyLag) }
 
 // stores reports whether a node would store and acknowledge the next entry. A node with damage
 // does, although it is no good copy.
-func (c *census) stores(id string) bool {
+func (c *memberStates) stores(id string) bool {
 	a := c.answers[id]
 	damaged := a.Disk.Troubled() && a.Disk.Fault == datadir.Damaged && a.Disk.Stage != StageCopying
 	return c.unfit(id) == "" || (damaged && !a.Quarantined && a.Fullness == engine.HasRoom && !c.lags(id, readyLag))
 }
 
 // commits reports whether a cluster with these voters could commit now.
-func (c *census) commits(voters []string) bool {
+func (c *memberStates) commits(voters []string) bool {
 	storing := slices.DeleteFunc(slices.Clone(voters), func(id string) bool { return !c.stores(id) })
 	return len(storing) >= quorumOf(len(voters))
 }
 
-func (c *census) lags(id string, lag uint64) bool {
+func (c *memberStates) lags(id string, lag uint64) bool {
 	return c.answers[id].LastIndex+lag < c.applied || c.lacks[id] > readyLagBytes
 }
 
 // problem returns why a node could not take part in a write, or "". A node is too far behind if it
 // lacks more than readyLagBytes, or more entries than the second argument allows.
-func (c *census) problem(id string, lag uint64) string {
+func (c *memberStates) problem(id string, lag uint64) string {
 	a, answers := c.answers[id]
 	switch {
 	case !answers:
@@ -241,7 +241,7 @@ func (c *census) problem(id string, lag uint64) string {
 	return ""
 }
 
-func (c *census) health() Health {
+func (c *memberStates) health() Health {
 	voters := c.voters("")
 	tolerance := c.tolerance(voters)
 	h := Health{
@@ -264,7 +264,7 @@ func (c *census) health() Health {
 }
 
 // checkRemoval refuses a removal after which the cluster could not commit.
-func (c *census) checkRemoval(id string) error {
+func (c *memberStates) checkRemoval(id string) error {
 	server, isMember := findServer(c.servers, id)
 	if !isMember {
 		return fmt.Errorf("%w: %s", errNotMember, datadir.NameOf(id))
@@ -290,7 +290,7 @@ func (c *census) checkRemoval(id string) error {
 }
 
 // checkSuccessor refuses a node that could not lead immediately.
-func (c *census) checkSuccessor(id string, lag, applied uint64) error {
+func (c *memberStates) checkSuccessor(id string, lag, applied uint64) error {
 	a, answers := c.answers[id]
 	server, _ := findServer(c.servers, id)
 	switch {
@@ -305,7 +305,7 @@ func (c *census) checkSuccessor(id string, lag, applied uint64) error {
 }
 
 // successor returns the voter, other than this node, that is best suited to lead.
-func (c *census) successor(lag uint64) (string, error) {
+func (c *memberStates) successor(lag uint64) (string, error) {
 	best := ""
 	for _, id := range c.voters(c.self) {
 		if c.checkSuccessor(id, lag, c.applied) != nil {

@@ -15,11 +15,11 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
 )
 
-// censusOf returns what the leader n1, which is at entry 10,000, knows about the other nodes. Each
+// statesOf returns what the leader n1, which is at entry 10,000, knows about the other nodes. Each
 // text describes one node: "" is healthy, "-" does not answer, "behind" lacks many entries, "large"
 // lacks a few large ones, and "full" has a full disk. An "s" in front makes the node a standby.
-func censusOf(others ...string) *census {
-	c := &census{self: "n1", applied: 10000, servers: []raft.Server{saferaft.Voter("n1")}, answers: map[string]stateAnswer{"n1": {LastIndex: 10000}}}
+func statesOf(others ...string) *memberStates {
+	c := &memberStates{self: "n1", applied: 10000, servers: []raft.Server{saferaft.Voter("n1")}, answers: map[string]stateAnswer{"n1": {LastIndex: 10000}}}
 	for i, text := range others {
 		server := saferaft.Voter("n" + string(rune('2'+i)))
 		text, standby := strings.CutPrefix(text, "s")
@@ -65,7 +65,7 @@ func TestHealthCountsOnlyWhoHasTheLog(t *testing.T) {
 			{"a single node with standbys", []string{"s", "s-"}, 0, []string{"n2"}, "the cluster can lose no node now; you may stop n2"},
 			{"even number", []string{"", "", ""}, 1, []string{"n1", "n2", "n3", "n4"}, "can lose 1 node now"},
 		} {
-			h := censusOf(c.others...).health()
+			h := statesOf(c.others...).health()
 			var may []string
 			for _, n := range h.Nodes {
 				if n.MayStop {

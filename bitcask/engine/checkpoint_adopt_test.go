@@ -298,7 +298,7 @@ func TestSettingsAndCountsDoNotWaitForAnAdoption(t *testing.T) {
 		var loading sync.Once
 		var readers sync.WaitGroup
 		onLoad := func() {
-			if !s.Adopting() || s.InOrder() || s.Len() != 2 || s.Stats().Keys != 2 || s.CountKeys().Visible != 1 || s.Census().Databases[0].Keys != 1 {
+			if !s.Adopting() || s.InOrder() || s.Len() != 2 || s.Stats().Keys != 2 || s.CountKeys().Visible != 1 || s.KeyCounts().Databases[0].Keys != 1 {
 				t.Errorf("during the adoption, the store counts %+v", s.CountKeys())
 			}
 			if saved := s.Checkpoints(); len(saved) > 0 || s.LastIndex() != 2 {

@@ -96,20 +96,20 @@ func TestDigestTellsKindsApart(t *testing.T) {
 	}
 }
 
-func TestCensusCountsEachDatabase(t *testing.T) {
+func TestKeyCountsHaveEachDatabase(t *testing.T) {
 	s := mustOpen(t, tinyOptions(simdisk.NewMem()))
 	const later = 1 << 50
 	writeKind(t, s, string(keyspace.InDatabase(3, []byte("k"))), "v", later, keyspace.String)
-	if c := s.CountKeys(); c.Strays != 1 || s.Census().Databases[3].Keys != 0 {
+	if c := s.CountKeys(); c.Strays != 1 || s.KeyCounts().Databases[3].Keys != 0 {
 		t.Errorf("at level 0, a stray counts as %+v", c)
 	}
 	writeKind(t, s, string(keyspace.Level), "1", 0, keyspace.String)
 	writeKind(t, s, keyspace.Prefix+"W", "v", later, keyspace.String)
 	writeKind(t, s, keyspace.NodePrefix+"1", "v", 0, keyspace.Node)
 	writeKind(t, s, "k", "v", 0, keyspace.List)
-	want := keyspace.Census{Nodes: 1}
+	want := keyspace.KeyCounts{Nodes: 1}
 	want.Databases[0].Keys, want.Databases[3].Keys, want.Databases[3].Expiring = 1, 1, 1
-	if got, c := s.Census(), s.CountKeys(); got != want || c != (KeyCount{Visible: 2, Hidden: 3}) {
+	if got, c := s.KeyCounts(), s.CountKeys(); got != want || c != (KeyCount{Visible: 2, Hidden: 3}) {
 		t.Errorf("%+v, %+v", got, c)
 	}
 }

@@ -60,7 +60,7 @@ func (s *Store) beginStringScan() (stringScan, error) {
 		return stringScan{}, ErrClosed
 	}
 	sc := stringScan{scan: s.beginScanLocked()}
-	if s.visible.keys.Census().Nodes > 0 {
+	if s.visible.keys.KeyCounts().Nodes > 0 {
 		sc.nodes = s.visible.keys.View()
 	}
 	return sc, nil

@@ -53,7 +53,7 @@ func TestFlushedKeysStayGoneAfterAMergeARestartAndASalvage(t *testing.T) {
 	check := func() {
 		t.Helper()
 		wantFlushed(t, s)
-		if c := s.Census(); c.Databases[1].Keys != 2 || c.Databases[1].Expiring != 0 || c.Stale != 298 || s.CountKeys().Visible != 3 {
+		if c := s.KeyCounts(); c.Databases[1].Keys != 2 || c.Databases[1].Expiring != 0 || c.Stale != 298 || s.CountKeys().Visible != 3 {
 			t.Errorf("the counts include flushed keys: %+v, %+v", c, s.CountKeys())
 		}
 	}

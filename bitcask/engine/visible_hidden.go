@@ -29,14 +29,14 @@ func (v *liveData) countKeysLocked() (count KeyCount) {
 	}
 	all := v.keys.Counts()
 	count.Hidden, count.Strays = keyspace.Split(all.Reserved, v.hasLocked)
-	census := v.censusLocked()
-	for _, db := range census.Databases[1:] {
+	keyCounts := v.keyCountsLocked()
+	for _, db := range keyCounts.Databases[1:] {
 		count.Hidden -= db.Keys
 	}
 	count.Visible = all.Keys - count.Hidden
-	if census.Stale > 0 { // the stale keys of database 0 do not look hidden
+	if keyCounts.Stale > 0 { // the stale keys of database 0 do not look hidden
 		count.Visible = 0
-		for _, db := range census.Databases {
+		for _, db := range keyCounts.Databases {
 			count.Visible += db.Keys
 		}
 		count.Hidden = all.Keys - count.Visible
@@ -44,26 +44,26 @@ func (v *liveData) countKeysLocked() (count KeyCount) {
 	return count
 }
 
-// Census counts the keys of each database, and the parts of collections, at one moment.
-func (s *Store) Census() keyspace.Census {
+// KeyCounts counts the keys of each database, and the parts of collections, at one moment.
+func (s *Store) KeyCounts() keyspace.KeyCounts {
 	s.visible.RLock()
 	defer s.visible.RUnlock()
-	return s.visible.censusLocked()
+	return s.visible.keyCountsLocked()
 }
 
-func (v *liveData) censusLocked() keyspace.Census {
+func (v *liveData) keyCountsLocked() keyspace.KeyCounts {
 	if in := v.interim; in != nil {
-		return in.census
+		return in.keyCounts
 	}
-	census := v.keys.Census()
+	keyCounts := v.keys.KeyCounts()
 	if !keyspace.RuleOf(v.hasLocked).Whole { // then what looks like a key of a database is a stray
 		all := v.keys.Counts()
 		_, strays := keyspace.Split(all.Reserved, v.hasLocked)
-		census.Databases[0].Keys += strays
-		census.Databases[0].Expiring = all.Expiring
-		clear(census.Databases[1:])
+		keyCounts.Databases[0].Keys += strays
+		keyCounts.Databases[0].Expiring = all.Expiring
+		clear(keyCounts.Databases[1:])
 	}
-	return census
+	return keyCounts
 }
 
 func (v *liveData) hasLocked(key []byte) bool {

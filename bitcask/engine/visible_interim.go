@@ -16,7 +16,7 @@ type interim struct {
 	described ReadSnapshot // of describingKeys; the old segments are open until after the interim
 	counts    keydir.Counts
 	visible   KeyCount
-	census    keyspace.Census
+	keyCounts keyspace.KeyCounts
 	over      chan struct{} // closed when the new keys are visible, or the store has failed
 }
 
@@ -29,7 +29,7 @@ var describingKeys = slices.Concat(keyspace.Settings, [][]byte{keyspace.EtcdStat
 func (s *Store) Adopting() bool { return s.visible.replacing.Load() }
 
 func (v *liveData) newInterimLocked() *interim {
-	in := &interim{counts: v.countsLocked(), visible: v.countKeysLocked(), census: v.censusLocked(), over: make(chan struct{})}
+	in := &interim{counts: v.countsLocked(), visible: v.countKeysLocked(), keyCounts: v.keyCountsLocked(), over: make(chan struct{})}
 	in.described.keys = describingKeys
 	in.described.look(v.keys.Get, v.segments)
 	return in

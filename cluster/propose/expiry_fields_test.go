@@ -35,7 +35,7 @@ func sweepUntilNoFieldTimer(t *testing.T, p *Proposer, store *engine.Store) {
 	defer stop()
 	sweeper.Go(func() { p.SweepExpired(ctx, time.Millisecond) })
 	clustertest.Until(t, time.Minute, func() error {
-		if n := store.Census().FieldTimers[0]; n > 0 {
+		if n := store.KeyCounts().FieldTimers[0]; n > 0 {
 			return fmt.Errorf("%d timers are left", n)
 		}
 		return nil
@@ -57,7 +57,7 @@ func TestFieldsThatNobodyReadsGiveTheirSpaceBack(t *testing.T) {
 	}
 	wantSoundTrees(t, r.store)
 	collectAll(t, p, r.store)
-	if c := r.store.Census(); c.Nodes > 1 || c.Databases[0].Keys != 1 { // f7 may keep its leaf
+	if c := r.store.KeyCounts(); c.Nodes > 1 || c.Databases[0].Keys != 1 { // f7 may keep its leaf
 		t.Errorf("%d nodes and %d keys are left", c.Nodes, c.Databases[0].Keys)
 	}
 	if got := mustSend(t, p, "HKEYS", "most").String(); got != `1) "f7"` {
@@ -99,11 +99,11 @@ func TestTimerOfFieldsGoesWithItsHash(t *testing.T) {
 		p, r := testProposerAt(t, clock.now, nil)
 		timedHash(t, p, "h", 2)
 		mustSend(t, p, strings.Fields(line)...)
-		if got := r.store.Census().FieldTimers[0]; got != want {
+		if got := r.store.KeyCounts().FieldTimers[0]; got != want {
 			t.Errorf("after %s there are %d timers", line, got)
 		}
 		clock.Add(10)
-		if sweepUntilNoFieldTimer(t, p, r.store); want > 0 && r.store.Census().Databases[0].Keys > 0 {
+		if sweepUntilNoFieldTimer(t, p, r.store); want > 0 && r.store.KeyCounts().Databases[0].Keys > 0 {
 			t.Errorf("after %s the fields did not expire", line)
 		}
 	}

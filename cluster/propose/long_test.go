@@ -239,7 +239,7 @@ func TestLargeResultGoesAheadAndNeverLeaks(t *testing.T) {
 		for _, args := range [][]string{{"COPY", "jobs", "copy"}, push} {
 			p, r := testProposer(t, nil)
 			pushJobs(t, p, "jobs", 2500)
-			nodes, entries, call := r.store.Census().Nodes, r.count(), callOf(0, args...)
+			nodes, entries, call := r.store.KeyCounts().Nodes, r.count(), callOf(0, args...)
 			err := p.ProposeLong(t.Context(), Long{Limit: time.Hour, Eval: func(tx *Tx, _ int) { call.Run(tx, nil) }, Deadline: func() time.Time {
 				wantSoundTrees(t, r.store) // just before the last entry
 				if fails {
@@ -261,8 +261,8 @@ func TestLargeResultGoesAheadAndNeverLeaks(t *testing.T) {
 			wantSoundTrees(t, r.store)
 			collectAll(t, p, r.store)
 			wantSoundTrees(t, r.store)
-			if grown := r.store.Census().Nodes > nodes; grown == (fails && args[0] == "COPY") {
-				t.Errorf("%s, fails: %t: %d nodes have become %d", args[0], fails, nodes, r.store.Census().Nodes)
+			if grown := r.store.KeyCounts().Nodes > nodes; grown == (fails && args[0] == "COPY") {
+				t.Errorf("%s, fails: %t: %d nodes have become %d", args[0], fails, nodes, r.store.KeyCounts().Nodes)
 			}
 		}
 	}

@@ -30,7 +30,7 @@ type WholeEngine interface {
 	ExpiredTimers(now int64, limit int) ([][]byte, error)
 	// Pin returns nil if the engine cannot hold a read snapshot.
 	Pin() *engine.Pin
-	Census() keyspace.Census
+	KeyCounts() keyspace.KeyCounts
 	CountKeys() engine.KeyCount
 }
 
@@ -111,9 +111,9 @@ func (p partialEngine) Pin() *engine.Pin {
 	return nil
 }
 
-func (p partialEngine) Census() (c keyspace.Census) {
-	if store, ok := p.Engine.(interface{ Census() keyspace.Census }); ok {
-		return store.Census()
+func (p partialEngine) KeyCounts() (c keyspace.KeyCounts) {
+	if store, ok := p.Engine.(interface{ KeyCounts() keyspace.KeyCounts }); ok {
+		return store.KeyCounts()
 	}
 	c.Databases[0].Keys = p.CountKeys().Visible
 	return c

@@ -66,7 +66,7 @@ func collectAll(t *testing.T, p *Proposer, store *engine.Store) {
 	defer stop()
 	collector.Go(func() { p.CollectTrash(ctx, time.Millisecond) })
 	clustertest.Until(t, time.Minute, func() error {
-		if n := store.Census().Trash; n > 0 {
+		if n := store.KeyCounts().Trash; n > 0 {
 			return fmt.Errorf("%d records of trash are left", n)
 		}
 		return nil
@@ -89,8 +89,8 @@ func TestEndOfALargeCollectionLogsLittleAndItsSpaceComesBack(t *testing.T) {
 				t.Errorf("it logged %d bytes", logged)
 			}
 			wantSoundTrees(t, r.store)
-			if collectAll(t, p, r.store); r.store.Census().Nodes > 0 {
-				t.Errorf("%d nodes are left", r.store.Census().Nodes)
+			if collectAll(t, p, r.store); r.store.KeyCounts().Nodes > 0 {
+				t.Errorf("%d nodes are left", r.store.KeyCounts().Nodes)
 			}
 		})
 	}
@@ -164,8 +164,8 @@ func TestQueueCanBeDrainedOnAFullDisk(t *testing.T) {
 		mustSend(t, p, "LPOP", "jobs")
 	}
 	mustSend(t, p, "DEL", "jobs")
-	if collectAll(t, p, r.store); r.store.Census().Nodes > 0 {
-		t.Errorf("%d nodes are left", r.store.Census().Nodes)
+	if collectAll(t, p, r.store); r.store.KeyCounts().Nodes > 0 {
+		t.Errorf("%d nodes are left", r.store.KeyCounts().Nodes)
 	}
 }
 

@@ -120,7 +120,7 @@ func (tx *Tx) has(key []byte) bool {
 }
 
 func keysByDatabase(store WholeEngine) (keys [keyspace.Databases]int) {
-	for db, n := range store.Census().Databases {
+	for db, n := range store.KeyCounts().Databases {
 		keys[db] = n.Keys
 	}
 	return keys

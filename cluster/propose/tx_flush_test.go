@@ -162,7 +162,7 @@ func TestFlushedDatabaseBehavesLikeAnEmptyOne(t *testing.T) {
 		pass.step(t.Context(), p)
 	}
 	m.check(t, NewReadTx(r.store), rng)
-	if stale := r.store.Census().Stale; stale != 0 {
+	if stale := r.store.KeyCounts().Stale; stale != 0 {
 		t.Errorf("%d stale keys have outlasted their markers", stale)
 	}
 	if problems, err := r.store.CheckCollections(); err != nil || len(problems) > 0 {
@@ -248,7 +248,7 @@ func TestCopyFromTheMiddleOfTheSweepHasNoFlushedKey(t *testing.T) {
 	must(t, <-do(p, func(tx *Tx, _ int) { _ = tx.Flush(1) }))
 	must(t, <-do(p, func(tx *Tx, _ int) { runIn(tx, 1, "SET k7 new") }))
 	new(stalePass).step(t.Context(), p)
-	if stale := source.Census().Stale; stale == 0 || stale >= 3*staleStep {
+	if stale := source.KeyCounts().Stale; stale == 0 || stale >= 3*staleStep {
 		t.Fatalf("%d stale keys are not the middle of the sweep", stale)
 	}
 

@@ -54,11 +54,11 @@ func (tx *estimator) hasGarbage(least int64) bool {
 			g.addTree(e.value)
 		}
 	}
-	census := store.Census()
-	if census.Stale > 0 { // any of the nodes may belong to a flushed collection
-		g.bytes -= int64(census.Stale+census.Nodes) * nodeBytes
+	keyCounts := store.KeyCounts()
+	if keyCounts.Stale > 0 { // any of the nodes may belong to a flushed collection
+		g.bytes -= int64(keyCounts.Stale+keyCounts.Nodes) * nodeBytes
 	}
-	if census.Trash > 0 {
+	if keyCounts.Trash > 0 {
 		g.addTrash()
 	}
 	g.addExpired(tx.now)

@@ -33,7 +33,7 @@ func (d *Keydir) Flush(scope keyspace.Scope, version uint64) {
 	if scope == keyspace.LeaseScope {
 		return
 	}
-	all := d.census().Databases[scope]
+	all := d.keyCounts().Databases[scope]
 	d.flushes.mu.Lock()
 	defer d.flushes.mu.Unlock()
 	d.flushes.stale[scope] = all
@@ -83,8 +83,8 @@ func (f *flushes) count(key []byte, it *Item, delta int) {
 	}
 }
 
-// subtractFrom takes the stale keys out of a census.
-func (f *flushes) subtractFrom(c *keyspace.Census) {
+// subtractFrom takes the stale keys out of the counts.
+func (f *flushes) subtractFrom(c *keyspace.KeyCounts) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for db, stale := range f.stale {

@@ -306,16 +306,16 @@ func (d *Keydir) Counts() (c Counts) {
 // Len is the number of keys.
 func (d *Keydir) Len() int { return d.Counts().Keys }
 
-// Census counts the records, without tombstones. Database 0 gets the keys that do not begin with
+// KeyCounts counts the records, without tombstones. Database 0 gets the keys that do not begin with
 // keyspace.Prefix. Stale keys count for no database.
-func (d *Keydir) Census() keyspace.Census {
-	c := d.census()
+func (d *Keydir) KeyCounts() keyspace.KeyCounts {
+	c := d.keyCounts()
 	d.flushes.subtractFrom(&c)
 	return c
 }
 
-// census counts stale keys like others.
-func (d *Keydir) census() (c keyspace.Census) {
+// keyCounts counts stale keys like others.
+func (d *Keydir) keyCounts() (c keyspace.KeyCounts) {
 	for s := range d.begunShards {
 		s.mu.RLock()
 		c.Databases[0].Keys += s.keys - s.reserved

@@ -19,11 +19,11 @@ type shard struct {
 	holding  *holding     // nil when there is no key
 	used     int          // occupied slots
 	closed   bool
-	keys     int              // records that are not tombstones
-	expiring int              // keys that have an expiry
-	reserved int              // keys that begin with keyspace.Prefix
-	hidden   *keyspace.Census // see countHidden; nil until such a key comes
-	_        [24]byte         // pads the shard to two cache lines
+	keys     int                 // records that are not tombstones
+	expiring int                 // keys that have an expiry
+	reserved int                 // keys that begin with keyspace.Prefix
+	hidden   *keyspace.KeyCounts // see countHidden; nil until such a key comes
+	_        [24]byte            // pads the shard to two cache lines
 }
 
 // holding is the memory of a shard: a table, and the arena that the table points to. The mutex of
@@ -158,10 +158,10 @@ func (s *shard) count(r record, delta int) {
 }
 
 // countHidden counts a key with keyspace.Prefix. If it expires, it is subtracted from database 0,
-// to which Census adds s.expiring.
+// to which KeyCounts adds s.expiring.
 func (s *shard) countHidden(r record, delta int) {
 	if s.hidden == nil {
-		s.hidden = new(keyspace.Census)
+		s.hidden = new(keyspace.KeyCounts)
 	}
 	c, expiring := s.hidden, 0
 	if r.expires() {

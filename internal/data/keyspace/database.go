@@ -40,8 +40,8 @@ func (r Rule) Counts(stored []byte) bool {
 	return ok || !r.Hides(stored)
 }
 
-// Census counts the records of a store by what they are.
-type Census struct {
+// KeyCounts counts the records of a store by what they are.
+type KeyCounts struct {
 	Databases [Databases]struct{ Keys, Expiring int }
 	Nodes     int
 	Trash     int

@@ -154,7 +154,7 @@ func (l *Listener) subscribe(kind Kind, name string, fromLog bool) {
 	t := c.topics[kind][name]
 	if !has {
 		t = c.change(kind, name, 1)
-		h.census.changedLocked(kind, name)
+		h.subscriberCounts.changedLocked(kind, name)
 	}
 	if t.after == nil {
 		t.after = map[*Listener]uint64{}
@@ -185,7 +185,7 @@ func (l *Listener) Unsubscribe(kind Kind, name string) {
 		l.fromFeed--
 	}
 	delete(c.change(kind, name, -1).after, l)
-	h.census.changedLocked(kind, name)
+	h.subscriberCounts.changedLocked(kind, name)
 	h.subscribed.Add(-1)
 	h.enlistLocked(l)
 }
@@ -303,7 +303,7 @@ func (h *Hub) Answer(call command.Call) command.Reply {
 // names returns the topics of one kind that have subscribers, in order.
 func (h *Hub) names(kind Kind) []string {
 	h.mu.Lock()
-	names := slices.AppendSeq(slices.Collect(maps.Keys(h.channels.topics[kind])), maps.Keys(h.census.elsewhere.topics[kind]))
+	names := slices.AppendSeq(slices.Collect(maps.Keys(h.channels.topics[kind])), maps.Keys(h.subscriberCounts.elsewhere.topics[kind]))
 	h.mu.Unlock()
 	slices.Sort(names)
 	return slices.Compact(names)
@@ -315,7 +315,7 @@ func (h *Hub) receivers(kind Kind, channel []byte) (n int64) {
 	defer h.mu.Unlock()
 	add := func(t *topic) { n += t.count }
 	h.channels.each(kind, channel, add)
-	h.census.elsewhere.each(kind, channel, add)
+	h.subscriberCounts.elsewhere.each(kind, channel, add)
 	return n
 }
 
@@ -324,7 +324,7 @@ func (h *Hub) countEach(kind Kind, names [][]byte) command.Reply {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, name := range names {
-		n := h.channels.count(kind, string(name)) + h.census.elsewhere.count(kind, string(name))
+		n := h.channels.count(kind, string(name)) + h.subscriberCounts.elsewhere.count(kind, string(name))
 		counts = append(counts, command.Bulk(name), command.Int(n))
 	}
 	return command.Array(counts...)

@@ -24,7 +24,7 @@
 //
 // The hub has two goroutines while anybody listens, and none otherwise. Files: hub.go follows the
 // feed, listener.go has the queues, channels.go the subscriptions, arriving.go those that are about
-// to begin, census.go those of other nodes, and tracking.go the tracked keys.
+// to begin, remote.go those of other nodes, and tracking.go the tracked keys.
 package pubsub
 
 import (
@@ -71,24 +71,24 @@ type Hub struct {
 	subscribed atomic.Int64 // the number of subscriptions, of all nodes
 	arriving   atomic.Int64 // the length of arrivals
 
-	mu        sync.Mutex             // guards what follows; it comes before the lock of any listener
-	followers map[*Listener]struct{} // the listeners that need the feed
-	stop      context.CancelFunc     // ends the goroutines; nil if there are no followers
-	at        uint64                 // the last entry that was delivered
-	advanced  chan struct{}          // closed when at grows; nil if nobody waits for that
-	toWake    []*Listener
-	channels  channels
-	arrivals  map[*arrival]struct{}
-	census    census
-	table     table
-	stats     Stats // the counters only
+	mu               sync.Mutex             // guards what follows; it comes before the lock of any listener
+	followers        map[*Listener]struct{} // the listeners that need the feed
+	stop             context.CancelFunc     // ends the goroutines; nil if there are no followers
+	at               uint64                 // the last entry that was delivered
+	advanced         chan struct{}          // closed when at grows; nil if nobody waits for that
+	toWake           []*Listener
+	channels         channels
+	arrivals         map[*arrival]struct{}
+	subscriberCounts subscriberCounts
+	table            table
+	stats            Stats // the counters only
 }
 
 // New returns a hub without listeners.
 func New(cfg Config) *Hub {
 	h := &Hub{cfg: cfg, followers: map[*Listener]struct{}{}, arrivals: map[*arrival]struct{}{}}
-	h.census.askers = map[string]*asker{}
-	h.census.elsewhere.init()
+	h.subscriberCounts.askers = map[string]*asker{}
+	h.subscriberCounts.elsewhere.init()
 	h.channels.init()
 	h.table.init()
 	return h

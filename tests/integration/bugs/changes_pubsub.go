@@ -20,7 +20,7 @@ var pubsubChanges = []change{
 	}},
 	// The subscribers of a node that has died are counted for ever.
 	{"dead-subscribers-count", "internal/dispatch/pubsub TestOtherNodesCountASubscriptionOnceItHasSpread", `without a connection`, edits{
-		{"internal/dispatch/pubsub/census.go", "h.forget(counts)\n\t\tclear(token)", `clear(token)`},
+		{"internal/dispatch/pubsub/remote.go", "h.forget(counts)\n\t\tclear(token)", `clear(token)`},
 	}},
 	// A full table forgets a key, and the client keeps its value for ever.
 	{"tracking-forgets-silently", "internal/dispatch/pubsub TestFullTableInvalidatesWhatItForgets", `keys invalidated`, edits{

@@ -34,18 +34,18 @@ var (
 
 // lasting has the places that need not be empty, with the reason.
 var lasting = map[string]string{
-	"pubsub.census.askers":       "the other nodes, which keep this node's counts of subscribers",
-	"engine.committer.pending":   "Raft's own entries wait there for the next write",
-	"disk.mapping.waits":         "a score of the latest reads",
-	"fsm.holds.held":             "a hold that has ended stays until the log is next cut",
-	"redeliver.returns.jobs":     "a count of the jobs that have returned in the last day",
-	"saferaft.commits.listeners": "the followers that hear of commits",
-	"network.Names.known":        "the addresses of the other nodes",
-	"saferaft.pulses.of":         "the heartbeats for each follower",
-	"sandbox.Sandbox.stacks":     "spare stacks for the next script",
-	"transport.Peer.links":       "the connections between nodes",
-	"transport.Peer.streams":     "the listeners for Raft's connections",
-	"transport.callConn.pending": "each node keeps a call about subscribers open at each other one",
+	"pubsub.subscriberCounts.askers": "the other nodes, which keep this node's counts of subscribers",
+	"engine.committer.pending":       "Raft's own entries wait there for the next write",
+	"disk.mapping.waits":             "a score of the latest reads",
+	"fsm.holds.held":                 "a hold that has ended stays until the log is next cut",
+	"redeliver.returns.jobs":         "a count of the jobs that have returned in the last day",
+	"saferaft.commits.listeners":     "the followers that hear of commits",
+	"network.Names.known":            "the addresses of the other nodes",
+	"saferaft.pulses.of":             "the heartbeats for each follower",
+	"sandbox.Sandbox.stacks":         "spare stacks for the next script",
+	"transport.Peer.links":           "the connections between nodes",
+	"transport.Peer.streams":         "the listeners for Raft's connections",
+	"transport.callConn.pending":     "each node keeps a call about subscribers open at each other one",
 }
 
 // Holdings returns how much each queue and budget holds that a pointer leads to. A place is named

@@ -85,7 +85,7 @@ func (s *Reporter) freshen(ctx context.Context) {
 func (s *Reporter) Sections(ctx context.Context) []describe.Section {
 	node := s.Node
 	status := node.Status(ctx)
-	stats, census := node.Group().Store().Stats(), node.Group().Store().Census()
+	stats, keyCounts := node.Group().Store().Stats(), node.Group().Store().KeyCounts()
 	clusterEnabled := "1" // redis-py's cluster client requires it
 	if s.SingleRedis || s.NoCluster {
 		clusterEnabled = "0"
@@ -95,7 +95,7 @@ func (s *Reporter) Sections(ctx context.Context) []describe.Section {
 		section("Clients",
 			"connected_clients", strconv.Itoa(s.Port.Clients()), "maxclients", strconv.Itoa(s.Port.Stats().MaxClients), "blocked_clients", strconv.Itoa(s.Port.Stats().Blocked),
 			"total_blocking_keys", strconv.Itoa(s.AwaitedKeys())),
-		s.memorySection(stats.KeydirBytes, stats.OrderBytes, census.Trash),
+		s.memorySection(stats.KeydirBytes, stats.OrderBytes, keyCounts.Trash),
 		section("Persistence",
 			"loading", "0", "async_loading", "0", "aof_enabled", "1", "aof_last_write_status", "ok",
 			"rdb_changes_since_last_save", fmt.Sprint(max(status.Applied, s.FirstIndex)-s.FirstIndex), // no RDB file is ever saved
@@ -112,15 +112,15 @@ func (s *Reporter) Sections(ctx context.Context) []describe.Section {
 		longSection(s.Long(), node.Group().Counters().LongCommands.Load()),
 	}
 	sections = append(withListeners(sections, s.Hub.Stats()), s.Port.Sections()...)
-	return append(sections, keyspaceSection(census))
+	return append(sections, keyspaceSection(keyCounts))
 }
 
 // keyspaceSection has a line for each database that has keys.
-func keyspaceSection(census keyspace.Census) describe.Section {
+func keyspaceSection(keyCounts keyspace.KeyCounts) describe.Section {
 	var fields []string
-	for db, n := range census.Databases {
+	for db, n := range keyCounts.Databases {
 		if n.Keys > 0 {
-			timed := min(census.FieldTimers[db], n.Keys) // a flushed hash has its timer until the sweep comes
+			timed := min(keyCounts.FieldTimers[db], n.Keys) // a flushed hash has its timer until the sweep comes
 			fields = append(fields, fmt.Sprint("db", db), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=0,subexpiry=%d", n.Keys, n.Expiring, timed))
 		}
 	}

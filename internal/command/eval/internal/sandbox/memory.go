@@ -35,8 +35,8 @@ func allocatedBytes() uint64 {
 // long string in memory, and count for little.
 func copied(part string) lua.LString { return lua.LString(strings.Clone(part)) }
 
-// census counts the memory of the values that are added to it, and of all that they refer to.
-type census struct {
+// memoryCount counts the memory of the values that are added to it, and of all that they refer to.
+type memoryCount struct {
 	bytes int
 	seen  map[unsafe.Pointer]struct{}
 	open  []lua.LValue // tables and functions whose contents are not counted yet
@@ -44,7 +44,7 @@ type census struct {
 
 // reachable returns about how much memory the running script has. It stops counting above limit.
 func (s *Sandbox) reachable(limit int) int {
-	c := census{seen: map[unsafe.Pointer]struct{}{unsafe.Pointer(s.env): {}}}
+	c := memoryCount{seen: map[unsafe.Pointer]struct{}{unsafe.Pointer(s.env): {}}}
 	for front := range s.behind {
 		c.seen[unsafe.Pointer(front)] = struct{}{}
 	}
@@ -74,19 +74,19 @@ func valuesIn(field reflect.Value) []lua.LValue {
 }
 
 // mark notes that p is counted. It reports whether p is met for the first time.
-func (c *census) mark(p unsafe.Pointer) (first bool) {
+func (c *memoryCount) mark(p unsafe.Pointer) (first bool) {
 	_, seen := c.seen[p]
 	c.seen[p] = struct{}{}
 	return !seen
 }
 
-func (c *census) addAll(values []lua.LValue) {
+func (c *memoryCount) addAll(values []lua.LValue) {
 	for _, v := range values {
 		c.add(v)
 	}
 }
 
-func (c *census) add(value lua.LValue) {
+func (c *memoryCount) add(value lua.LValue) {
 	switch v := value.(type) {
 	case lua.LNumber:
 		c.bytes += boxBytes / 2
@@ -102,7 +102,7 @@ func (c *census) add(value lua.LValue) {
 	}
 }
 
-func (c *census) addText(text string) {
+func (c *memoryCount) addText(text string) {
 	if len(text) >= sharedBytes {
 		first := c.mark(unsafe.Pointer(unsafe.StringData(text)))
 		if !first {
@@ -113,14 +113,14 @@ func (c *census) addText(text string) {
 }
 
 // openOnce queues the table or function v, whose address is p, unless it was met before.
-func (c *census) openOnce(v lua.LValue, p unsafe.Pointer) {
+func (c *memoryCount) openOnce(v lua.LValue, p unsafe.Pointer) {
 	first := c.mark(p)
 	if first {
 		c.open = append(c.open, v)
 	}
 }
 
-func (c *census) addTable(t *lua.LTable) {
+func (c *memoryCount) addTable(t *lua.LTable) {
 	fields := reflect.ValueOf(t).Elem()
 	array, keys := valuesIn(fields.Field(1)), valuesIn(fields.Field(4)) // keys has the deleted ones too
 	c.bytes += tableBytes + cap(array)*slotBytes + len(keys)*keyBytes
@@ -135,7 +135,7 @@ func (c *census) addTable(t *lua.LTable) {
 	}
 }
 
-func (c *census) addFunction(f *lua.LFunction) {
+func (c *memoryCount) addFunction(f *lua.LFunction) {
 	c.bytes += closureBytes + len(f.Upvalues)*closureBytes/2
 	c.add(f.Env)
 	for _, up := range f.Upvalues {
@@ -146,7 +146,7 @@ func (c *census) addFunction(f *lua.LFunction) {
 	c.addCode(f.Proto)
 }
 
-func (c *census) addCode(p *lua.FunctionProto) {
+func (c *memoryCount) addCode(p *lua.FunctionProto) {
 	if p == nil {
 		return
 	}

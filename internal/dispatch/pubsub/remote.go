@@ -47,8 +47,9 @@ type topicID struct {
 	name string
 }
 
-// census has what a hub tells other nodes, and what it has heard from them. Hub.mu guards it.
-type census struct {
+// subscriberCounts has what a hub tells other nodes, and what it has heard from them. Hub.mu guards
+// it.
+type subscriberCounts struct {
 	elsewhere channels // the topics of the other nodes, with their sums
 
 	askers    map[string]*asker // by node
@@ -60,14 +61,14 @@ type census struct {
 type asker struct {
 	token       uint64 // of the last answer
 	unsent      map[topicID]struct{}
-	sent, known uint64    // census.changes as of the last complete answer, and of the last confirmed one
+	sent, known uint64    // subscriberCounts.changes as of the last complete answer, and of the last confirmed one
 	late        bool      // it has let a subscription wait in vain, and has not caught up since
 	asked       time.Time // its last request
 	news        wait.Signal
 }
 
 // changedLocked notes that a topic of this node has got or lost a subscriber.
-func (c *census) changedLocked(kind Kind, name string) {
+func (c *subscriberCounts) changedLocked(kind Kind, name string) {
 	c.changes++
 	for node, a := range c.askers {
 		if time.Since(a.asked) > 2*openTime {
@@ -79,7 +80,7 @@ func (c *census) changedLocked(kind Kind, name string) {
 	}
 }
 
-func (c *census) confirmLocked() {
+func (c *subscriberCounts) confirmLocked() {
 	if c.confirmed != nil {
 		close(c.confirmed)
 		c.confirmed = nil
@@ -93,7 +94,7 @@ func (h *Hub) TellCounts(ctx context.Context, node string, request []byte) ([]by
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	c := &h.census
+	c := &h.subscriberCounts
 	a, begins := c.askers[node], byte(0)
 	if a == nil || a.token != binary.BigEndian.Uint64(request) {
 		a, begins = &asker{unsent: map[topicID]struct{}{}, news: wait.NewSignal()}, 1
@@ -133,7 +134,7 @@ func (h *Hub) takeUnsentLocked(a *asker) (notes []byte) {
 		notes = note.Append(notes, note.Note{Kind: note.Kind(id.kind), Name: []byte(id.name), Number: uint64(h.channels.count(id.kind, id.name))})
 		delete(a.unsent, id)
 	}
-	a.unsent, a.sent = map[topicID]struct{}{}, h.census.changes // a map never shrinks
+	a.unsent, a.sent = map[topicID]struct{}{}, h.subscriberCounts.changes // a map never shrinks
 	return notes
 }
 
@@ -144,7 +145,7 @@ func (h *Hub) Spread(ctx context.Context) {
 	defer cancel()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	c := &h.census
+	c := &h.subscriberCounts
 	for target := c.changes; ctx.Err() == nil; {
 		awaited := false
 		for _, a := range c.askers {
@@ -254,6 +255,6 @@ func (h *Hub) setLocked(counts map[topicID]int64, id topicID, n int64) {
 	if counts[id] = n; n == 0 {
 		delete(counts, id)
 	}
-	h.census.elsewhere.change(id.kind, id.name, more)
+	h.subscriberCounts.elsewhere.change(id.kind, id.name, more)
 	h.subscribed.Add(more)
 }
