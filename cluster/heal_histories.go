@@ -57,9 +57,9 @@ func (g *Group) lacksApplied(candidate string, last datadir.Watermark) bool {
 
 // isAbandoned reports whether this node may ignore what another one remembers of it. It may not if
 // that history has gone on until later than its own: then it has a majority too.
-func (g *Group) isAbandoned(remembered, tellersOwn watermark.Entry) bool {
+func (g *Group) isAbandoned(remembered, sendersOwn watermark.Entry) bool {
 	own := g.watermark()
-	goesOn := tellersOwn.Time > own.Time && tellersOwn.Max(remembered) == tellersOwn
+	goesOn := sendersOwn.Time > own.Time && sendersOwn.Max(remembered) == sendersOwn
 	return own.Abandons(remembered) && !goesOn
 }
 

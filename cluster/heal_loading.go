@@ -31,14 +31,14 @@ func (n *Node) tellWhileLoading() (stop func()) {
 	}
 	data, _ := encodeRequest(envelope{Op: opState, From: n.ID(), Watermarks: &saved}, stateRequest{}) // never fails
 	ctx, cancel := context.WithCancel(n.ctx)
-	var tellers sync.WaitGroup
+	var senders sync.WaitGroup
 	for _, id := range slices.Sorted(maps.Keys(saved.Of)) {
 		if id != n.ID() {
 			tell := func() { n.tellOnce(ctx, id, data) }
-			tellers.Go(func() { every(ctx, tellPause, func() { tellers.Go(tell) }) })
+			senders.Go(func() { every(ctx, tellPause, func() { senders.Go(tell) }) })
 		}
 	}
-	tellers.Go(func() {
+	senders.Go(func() {
 		slow := wait.For(ctx, tellPause)
 		if slow { // the others may have new addresses, as pods have
 			_ = n.startGossip(true) // Open tries again
@@ -46,7 +46,7 @@ func (n *Node) tellWhileLoading() (stop func()) {
 	})
 	return func() {
 		cancel()
-		tellers.Wait()
+		senders.Wait()
 	}
 }
 

@@ -144,8 +144,8 @@ func (g *Group) finishSkip() error {
 	return nil
 }
 
-// tendSkip takes step 4, and step 3 if the leader was gone too soon.
-func (n *Node) tendSkip(ctx context.Context) {
+// reconcileSkip takes step 4, and step 3 if the leader was gone too soon.
+func (n *Node) reconcileSkip(ctx context.Context) {
 	g := n.group
 	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
 	defer cancel()

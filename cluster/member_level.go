@@ -37,7 +37,7 @@ type levels struct {
 	group    *Group
 	log      *slog.Logger
 	changing *wait.Mutex // membership.changing: no node joins while the level rises
-	wake     wait.Signal // wakes the membership loop, which calls tend
+	wake     wait.Signal // wakes the membership loop, which calls reconcile
 
 	stray   []byte                         // the stray that noStray found last; changing guards it
 	outlook atomic.Pointer[levelOutlook]   // what this node found when it last tried to raise the level
@@ -93,7 +93,7 @@ func (l *levels) remember(change func(u *downgrade.Upgrade)) {
 }
 
 // noteLastTerm is called when the group is closed. A handover has raised the term since the last
-// call of tend.
+// call of reconcile.
 func (l *levels) noteLastTerm() {
 	_ = l.group.identity.Update(func(id *datadir.Identity) error { // at worst, the wait begins again
 		if id.Upgrade.Level != 0 {
@@ -130,9 +130,9 @@ type levelOutlook struct {
 	until   int64  // when the downgrade window closes, in ms of the cluster's clock; 0 if there is no such time
 }
 
-// tend raises the level if this node leads and the downgrade window closes. Only the membership
-// loop calls it.
-func (l *levels) tend(ctx context.Context) {
+// reconcile raises the level if this node leads and the downgrade window closes. Only the
+// membership loop calls it.
+func (l *levels) reconcile(ctx context.Context) {
 	need := l.need.Swap(nil) // a command that is refused now must not close the downgrade window later
 	if s := l.group.instance(); s != nil && l.group.Level() < l.supported() {
 		_ = l.raise(ctx, s, need) // the outlook has the reason

@@ -175,7 +175,7 @@ inline land() { d_step {
 	stepDown(me)
 } }
 
-// Node.tendSkip
+// Node.reconcileSkip
 #define LEARNS(n, from) (ON(learn_commit) && !HALTED(n) && (OPEN_SKIPS(LOG(n)) & prefix[APPLIED(from)]))
 
 inline learn(from) { d_step {

@@ -110,7 +110,7 @@ func (t *Transport) noteAccepted(id raft.ServerID, target raft.ServerAddress, re
 func (t *Transport) tell(id raft.ServerID, l *listener) {
 	look := time.NewTicker(tellTime)
 	defer look.Stop()
-	to := teller{transport: t, id: id}
+	to := commitNotifier{transport: t, id: id}
 	defer to.hangUp()
 	for {
 		select {
@@ -144,8 +144,8 @@ func (t *Transport) tell(id raft.ServerID, l *listener) {
 	}
 }
 
-// teller sends one follower the news of commits. If that fails, raft tells them later.
-type teller struct {
+// commitNotifier sends one follower the news of commits. If that fails, raft tells them later.
+type commitNotifier struct {
 	transport *Transport
 	id        raft.ServerID
 	// wire is nil unless the follower is far away. Then the next news leaves before the last is
@@ -153,7 +153,7 @@ type teller struct {
 	wire *wire
 }
 
-func (to *teller) send(target raft.ServerAddress, req *raft.AppendEntriesRequest) {
+func (to *commitNotifier) send(target raft.ServerAddress, req *raft.AppendEntriesRequest) {
 	t := to.transport
 	// The commit index was read before. If this node leads now, it is of that term.
 	if !t.logs.Leads(req.Term) || t.watch.Stalled() != nil {
@@ -172,7 +172,7 @@ func (to *teller) send(target raft.ServerAddress, req *raft.AppendEntriesRequest
 	}
 }
 
-func (to *teller) hangUp() {
+func (to *commitNotifier) hangUp() {
 	if to.wire != nil {
 		_ = to.wire.Close() // no answer is needed
 		to.wire = nil

@@ -86,14 +86,14 @@ func TestBackupDownloadsItsSampleOnce(t *testing.T) {
 func TestCheckOfEachMinuteDoesNotListTheOldLog(t *testing.T) {
 	inWorld(t, func(w *world) {
 		r := w.follow(200)
-		r.tend()
+		r.reconcile()
 		r.log(false)
 		var names atomic.Int64
 		w.editListings(func(page string) string {
 			names.Add(int64(strings.Count(page, "/log/")))
 			return page
 		})
-		if r.tend(); names.Load() > 30 {
+		if r.reconcile(); names.Load() > 30 {
 			w.t.Errorf("%d names were listed for one new object", names.Load())
 		}
 	})

@@ -30,7 +30,7 @@ func originalAndRestored() (original, restored *oneKey) {
 func (w *world) follow(writes int) running {
 	c, _ := originalAndRestored()
 	r := w.start(c, true)
-	r.tend()
+	r.reconcile()
 	for range writes {
 		r.log(false)
 	}
@@ -184,13 +184,13 @@ func TestRunningBackupRepairsWhatTheStoreLoses(t *testing.T) {
 		r := w.follow(0)
 		for _, part := range []string{"/log/", "/data/", "/base-", "raftcask.json"} {
 			r.log(false)
-			r.tend()
+			r.reconcile()
 			for _, name := range w.Names(part) {
 				w.Delete(name)
 			}
 			time.Sleep(auditEvery)
 			r.log(false)
-			r.tend()
+			r.reconcile()
 			w.wantRestored(r.c)
 		}
 	})

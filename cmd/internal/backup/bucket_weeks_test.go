@@ -111,7 +111,7 @@ func (m *weeks) run(c *modeled) {
 	note := func() { c.moments = append(c.moments, backedUp{time.Now(), c.index, c.state()}) }
 	if c.follows {
 		r := m.start(&c.oneKey, true)
-		r.tend()
+		r.reconcile()
 		for range 2 {
 			r.log(false)
 			note()

@@ -200,8 +200,8 @@ func (r running) upload(archive string) error {
 	return err
 }
 
-// tend does what a follower does once a minute.
-func (r running) tend() {
+// reconcile does what a follower does once a minute.
+func (r running) reconcile() {
 	r.w.t.Helper()
 	wantsBase, err := r.audit(r.w.t.Context(), false)
 	r.w.must(err)

@@ -316,7 +316,7 @@ func (f *follower) makeBases(ctx context.Context) error {
 		case <-next:
 		}
 		next = time.After(time.Minute)
-		switch err := f.tend(ctx); {
+		switch err := f.reconcile(ctx); {
 		case ctx.Err() != nil:
 			return nil //nolint:nilerr // an interrupted base is finished by the next run
 		case isLocal(err):
@@ -330,7 +330,7 @@ func (f *follower) makeBases(ctx context.Context) error {
 	}
 }
 
-func (f *follower) tend(ctx context.Context) error {
+func (f *follower) reconcile(ctx context.Context) error {
 	wantsBase, err := f.dest.audit(ctx, false)
 	if err != nil {
 		return err
