@@ -31,8 +31,8 @@ func holding(name string) *heldLevels {
 
 func (l *heldLevels) install(cfg *Config) {
 	cfg.Peers = answers{cfg.Peers, &l.answers}
-	if cfg.NodeID != l.held.Load() {
-		cfg.MaxLevel = keyspace.KnownLevel
+	if cfg.NodeID == l.held.Load() {
+		cfg.MaxLevel = -1
 	}
 }
 
