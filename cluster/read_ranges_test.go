@@ -18,7 +18,7 @@ import (
 )
 
 // walkAll returns "key=value" for the keys with a prefix. It skips the rest of the folder "k/2/".
-func walkAll(tx command.Walker, prefix string) (pairs []string, err error) {
+func walkAll(tx command.Tx, prefix string) (pairs []string, err error) {
 	_, values, err := tx.Walk([]byte(prefix), []byte(prefix), func(key []byte, _ command.Meta) command.Step {
 		if pairs = append(pairs, string(key)); bytes.HasPrefix(key, []byte("k/2/")) {
 			return command.Step{Take: true, Seek: []byte("k/20")}

@@ -22,7 +22,6 @@ import (
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/leaseclock"
-	"github.com/raftcask/raftcask/internal/data/txenv"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -106,7 +105,7 @@ func (p *Proposer) tickLeaseClock(ctx context.Context, ticks *tickDelays) bool {
 	}
 	longest := ticks.longestCommit(began)
 	errs := p.Propose(ctx, 1, 0, func(tx *Tx, _ int) {
-		txenv.Find(tx).Leases = ticking{tx, p}
+		tx.env.Leases = ticking{tx, p}
 		tx.refuse(command.TickSlowLeaseClock(tx, spares, min(p.slowCommit(), longest)))
 	})
 	now := time.Now()

@@ -15,12 +15,6 @@ func (tx *Tx) Len() int {
 	return c.Visible + c.Hidden
 }
 
-// VisibleLen is like Len, but counts only the clients' keys in database 0.
-func (tx *Tx) VisibleLen() int { return tx.KeysByDatabase()[0] }
-
-// VisibleLen is like Len, but counts only the clients' keys in database 0.
-func (tx *ReadTx) VisibleLen() int { return tx.KeysByDatabase()[0] }
-
 // KeysByDatabase counts the keys of each database, including expired ones that are not removed yet.
 func (tx *ReadTx) KeysByDatabase() [keyspace.Databases]int { return keysByDatabase(tx.store) }
 

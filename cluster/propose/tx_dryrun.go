@@ -80,7 +80,7 @@ func prefetch(ctx context.Context, store WholeEngine, plan txenv.DryRun) {
 	r := &dryRun{pagedEngine: paged, plan: plan, loaded: map[string]bool{}}
 	now := store.Now()
 	r.tx = Tx{store: r, overlay: newOverlay(0), entry: &r.entry, counters: &r.counters, now: now, latest: now, maxValue: dryRunValueBytes}
-	r.tx.holder = txenv.Hold(txenv.Env{Claim: &r.tx.claim, Values: &r.tx, Disk: (*writeDisk)(&r.tx), InDryRun: true})
+	r.tx.env = txenv.Env{Claim: &r.tx.claim, Values: &r.tx, Disk: (*writeDisk)(&r.tx), InDryRun: true}
 	r.tx.overlay.nodes.Brief = true
 	open := make([]int, plan.N)
 	for i := range open {

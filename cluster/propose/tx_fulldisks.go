@@ -18,7 +18,6 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/data/txenv"
 )
 
 // diskSpace decides whether the disks have room for an operation. Its zero value accepts all.
@@ -155,7 +154,7 @@ func (tx *Tx) hideExpired(key []byte, expireAt int64) {
 // needsOnlyTime reports whether the operation is a read on full disks that needs an empty entry, to
 // advance the time in the log.
 func (tx *Tx) needsOnlyTime() bool {
-	env := txenv.Find(tx)
+	env := tx.Env()
 	hid := tx.keepsExpired() && env.OnlyReads && tx.op.hidExpired
 	needsTime := hid || env.LogsTime
 	return needsTime && len(tx.overlay.undo) == 0

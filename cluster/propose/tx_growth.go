@@ -19,7 +19,7 @@ import (
 func (p *Proposer) limitMemory(tx *Tx, account *memoryAccount) {
 	tx.memory = newMemoryLimit(p.opts.Memory, (*estimator)(tx), account, &p.lowWater)
 	tx.claim.NearLimit = tx.memory.crowded
-	tx.holder = txenv.Hold(txenv.Env{Claim: &tx.claim, Values: tx})
+	tx.env = txenv.Env{Claim: &tx.claim, Values: tx}
 	if tx.long.isSelf() { // a long command holds up no other, so it may wait for memory
 		tx.claim.Pause = func() {}
 	}

@@ -16,7 +16,6 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/data/receipt"
-	"github.com/raftcask/raftcask/internal/data/txenv"
 	"github.com/raftcask/raftcask/internal/sys/headroom"
 )
 
@@ -131,7 +130,7 @@ func (tx *Tx) evaluate(eval func(*Tx, int), i int, afterRead bool, entryBytes in
 	tx.beginOp()
 	wasEmpty := tx.entry.bytes() == 0
 	firstEffect := len(tx.entry.effects)
-	env := txenv.Find(tx)
+	env := tx.Env()
 	env.OnlyReads = false
 	env.LogsTime = false
 

@@ -15,7 +15,7 @@ func (l level) apply(s *Spec) { s.Level = int(l) }
 // levelOf returns the feature level of the data in tx. A transaction or a script cannot change the
 // level, and reads it only once.
 func levelOf(tx Tx) int {
-	b := Whole(tx).Bounds()
+	b := tx.Bounds()
 	if b != nil && b.level > 0 {
 		return b.level
 	}
@@ -39,7 +39,7 @@ func (s *Spec) Early(args [][]byte) *Reply {
 // lacksLevel is LevelTooLow for a command that is being evaluated. If the level can rise, the leader
 // takes the whole transaction or script back, and runs it again then.
 func lacksLevel(tx Tx, name string, level int) Reply {
-	if leader := envOf(tx).Leader; leader != nil {
+	if leader := tx.Env().Leader; leader != nil {
 		leader.NeedLevel(downgrade.Need{Level: level, By: strings.ToUpper(name)})
 	}
 	return *LevelTooLow(&Spec{Name: name, Level: level}, `"raftcask cluster status" says why`)

@@ -109,7 +109,7 @@ func anyChanged(tx Tx, watched []Watched) bool {
 	if doubtful == nil {
 		return false
 	}
-	leader := envOf(tx).Leader
+	leader := tx.Env().Leader
 	return leader == nil || leader.FindWrite(doubtful)
 }
 
@@ -229,7 +229,7 @@ func runTransaction(tx Tx, scripts Interpreter, args [][]byte) Reply {
 		return Err(errTransaction + err.Error())
 	}
 	if t.mode >= TxPreview {
-		return runPreview(Whole(tx), scripts, &t)
+		return runPreview(tx, scripts, &t)
 	}
 	if onlyRead(t.calls) {
 		noteRead(tx)
@@ -253,7 +253,7 @@ func (t *parsedTransaction) runCalls(b *Bounded, scripts Interpreter) Reply {
 		claimOf(tx).Raise(headroom.Tolerated)
 	}
 	replies := make([]Reply, len(calls))
-	ahead := lookAhead{planner: envOf(tx).Leader}
+	ahead := lookAhead{planner: tx.Env().Leader}
 	b.writes = min(len(calls), expectedWrites)
 	var i int
 	failed := false
@@ -318,11 +318,7 @@ func (c *Call) isReadingTransaction() bool {
 }
 
 // noteRead tells the proposer, if that runs the command, that it needs no log entry.
-func noteRead(tx Tx) {
-	if env := txenv.Find(tx); env != nil {
-		env.OnlyReads = true
-	}
-}
+func noteRead(tx Tx) { tx.Env().OnlyReads = true }
 
 // mayFill reports whether Redis would refuse a call, or might, at its limit on memory.
 func mayFill(c Call) bool { return c.Spec.Class == Write && !c.Spec.Is(takenWhenFull) }

@@ -12,7 +12,6 @@ import (
 	"math"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/data/txenv"
 )
 
 // readPreview carries a preview that only reads, so it need not wait for the writes of others.
@@ -63,13 +62,12 @@ func ParsePreview(r *Reply) (p Preview, ok bool) {
 	return p, true
 }
 
-func runPreview(tx WholeTx, scripts Interpreter, t *parsedTransaction) Reply {
+func runPreview(tx Tx, scripts Interpreter, t *parsedTransaction) Reply {
 	noteRead(tx)
-	if env := txenv.Find[Tx](tx); env != nil { // nothing takes back a change to this index
-		tokens := env.Tokens
-		env.Tokens = nil
-		defer func() { env.Tokens = tokens }()
-	}
+	env := tx.Env()
+	tokens := env.Tokens
+	env.Tokens = nil // nothing takes back a change to this index
+	defer func() { env.Tokens = tokens }()
 	index := tx.Index() // before the keys are read
 	tx.HoldSnapshot()
 	for i := range t.watched {
@@ -77,7 +75,7 @@ func runPreview(tx WholeTx, scripts Interpreter, t *parsedTransaction) Reply {
 			return NilArray()
 		}
 	}
-	reads := &recorder{WholeTx: tx, seen: map[string]bool{}}
+	reads := &recorder{Tx: tx, seen: map[string]bool{}}
 	b := boundTransaction(reads)
 	if t.mode == txReadPreview { // it holds up no write
 		b.limit = endless
@@ -93,34 +91,32 @@ func runPreview(tx WholeTx, scripts Interpreter, t *parsedTransaction) Reply {
 
 // recorder is the Tx of a preview. It notes which keys are read.
 type recorder struct {
-	WholeTx
+	Tx
 	seen map[string]bool
 	keys []string // in the order of their first reads
 }
-
-func (r *recorder) Unwrap() Tx { return r.WholeTx }
 
 // ReleaseSnapshot does nothing, because all commands of the preview share one read snapshot.
 func (r *recorder) ReleaseSnapshot() {}
 
 func (r *recorder) Lookup(key []byte) (Meta, bool) {
 	r.record(key)
-	return r.WholeTx.Lookup(key)
+	return r.Tx.Lookup(key)
 }
 
 func (r *recorder) Get(key []byte) ([]byte, Meta, bool, error) {
 	r.record(key)
-	return r.WholeTx.Get(key)
+	return r.Tx.Get(key)
 }
 
 func (r *recorder) GetAll(keys [][]byte, maxBytes int) ([][]byte, error) {
 	r.record(keys...)
-	return r.WholeTx.GetAll(keys, maxBytes)
+	return r.Tx.GetAll(keys, maxBytes)
 }
 
 func (r *recorder) Count(keys [][]byte) (int, error) {
 	r.record(keys...)
-	return r.WholeTx.Count(keys)
+	return r.Tx.Count(keys)
 }
 
 func (r *recorder) record(keys ...[]byte) {
@@ -140,7 +136,7 @@ func (r *recorder) record(keys ...[]byte) {
 func (r *recorder) states() (keys []Reply, version uint64) {
 	for _, name := range r.keys {
 		key := []byte(name)
-		meta, found := r.WholeTx.Lookup(key)
+		meta, found := r.Tx.Lookup(key)
 		switch {
 		case keyspace.IsFieldTimer(key): // the hash itself is watched
 		case found:

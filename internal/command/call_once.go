@@ -4,7 +4,6 @@ package command
 // command itself, so whatever looks at a command's keys, size or rights need not know about ONCE.
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
@@ -32,15 +31,13 @@ func (c Call) Once(t *receipt.Ticket) Call {
 func (c Call) IsOnce() bool { return c.ticket != nil }
 
 // runOnce is Run for a call with a ticket.
-func (c *Call) runOnce(tx WholeTx, scripts Interpreter) Reply {
+func (c *Call) runOnce(tx Tx, scripts Interpreter) Reply {
 	t := c.ticket
 	if !ruleOf(tx).Whole {
 		return *LevelTooLow(once, `"raftcask cluster status" says why`)
 	}
 	last, replyBytes, err := tx.Receipt(*t)
 	switch {
-	case errors.Is(err, errNoReceipts):
-		return *LevelTooLow(once, `"raftcask cluster status" says why`)
 	case err != nil:
 		return Err("NORECEIPT this command did not run: " + err.Error())
 	case last.Number > t.Number:
@@ -65,7 +62,7 @@ func (c *Call) runOnce(tx WholeTx, scripts Interpreter) Reply {
 	}
 	kept := reply
 	if reply.Size() > replyBytes {
-		if leader := envOf(tx).Leader; leader != nil {
+		if leader := tx.Env().Leader; leader != nil {
 			leader.NoteUnkept()
 		}
 		kept = Err(replyTooLong + "but the reply was too long to be kept")

@@ -13,7 +13,7 @@ func (c Call) WrittenBy(writer uint64) Call {
 }
 
 // runAsWriter is Run for a call with a writer.
-func (c *Call) runAsWriter(tx WholeTx, scripts Interpreter) Reply {
+func (c *Call) runAsWriter(tx Tx, scripts Interpreter) Reply {
 	tx.SetWriter(c.writer)
 	defer tx.SetWriter(0)
 	inner := *c

@@ -59,7 +59,7 @@ func replaceCollection(tx Tx, key []byte, kind keyspace.Kind) *collection {
 
 func newCollection(tx Tx, key []byte, kind keyspace.Kind, head []byte) *collection {
 	c := &collection{tx: tx, key: key, kind: kind}
-	c.Tree = Whole(tx).NodeCache().Open((*nodes)(c), head)
+	c.Tree = tx.NodeCache().Open((*nodes)(c), head)
 	return c
 }
 
@@ -123,18 +123,17 @@ func rewrite(tx Tx, key, value []byte, expireAt int64, kind keyspace.Kind) {
 }
 
 func writeKind(tx Tx, key, value []byte, expireAt int64, kind keyspace.Kind) {
-	must(Whole(tx).Write(key, value, expireAt, kind))
+	must(tx.Write(key, value, expireAt, kind))
 }
 
 // Write counts the record, and passes it on. See Put.
 func (b *Bounded) Write(key, value []byte, expireAt int64, kind keyspace.Kind) error {
-	tx := Whole(b.Tx)
-	if kind != keyspace.Node || tx.Timing() == Untimed { // a node limits these itself, and allows more
+	if kind != keyspace.Node || b.Timing() == Untimed { // a node limits these itself, and allows more
 		if err := b.writeOnce(key, len(value)); err != nil {
 			return err
 		}
 	}
-	return tx.Write(key, value, expireAt, kind)
+	return b.Tx.Write(key, value, expireAt, kind)
 }
 
 // writeOnce counts a record that replaces its earlier versions in the log entry. A thousand pushes
@@ -166,11 +165,11 @@ type longestValues struct {
 }
 
 // noteGrowth tells tx that the command needs more space, so that a full disk refuses it.
-func noteGrowth(tx Tx) { Whole(tx).NoteGrowth() }
+func noteGrowth(tx Tx) { tx.NoteGrowth() }
 
 // holdSnapshot makes all further reads of the command see one read snapshot. A write needs no help
 // for that.
-func holdSnapshot(tx Tx) { Whole(tx).HoldSnapshot() }
+func holdSnapshot(tx Tx) { tx.HoldSnapshot() }
 
 // nodes is the tree.Store of a collection.
 type nodes collection
@@ -181,7 +180,7 @@ func (n *nodes) Slot() uint16 { return uint16(KeySlot(n.key)) }
 
 func (n *nodes) Read(key []byte) []byte {
 	if n.reads++; n.reads%256 == 0 { // a transaction or a script must not walk on after its time
-		if b := Whole(n.tx).Bounds(); b != nil {
+		if b := n.tx.Bounds(); b != nil {
 			if b.checkTime(); b.refusal != nil {
 				panic(*b.refusal)
 			}
@@ -193,10 +192,10 @@ func (n *nodes) Read(key []byte) []byte {
 
 var _ tree.Paged = (*nodes)(nil)
 
-func (n *nodes) InDryRun() bool { return envOf(n.tx).InDryRun }
+func (n *nodes) InDryRun() bool { return n.tx.Env().InDryRun }
 
 func (n *nodes) ColdDisk() tree.Disk {
-	if disk := envOf(n.tx).Disk; disk != nil && disk.Cold() {
+	if disk := n.tx.Env().Disk; disk != nil && disk.Cold() {
 		return disk
 	}
 	return nil
@@ -213,7 +212,7 @@ func (n *nodes) Fail(err error) {
 	if errors.Is(err, members.ErrLastHash) {
 		panic(*refuse("%v", err))
 	}
-	if b := Whole(n.tx).Bounds(); b != nil {
+	if b := n.tx.Bounds(); b != nil {
 		b.noteError(err)
 	}
 	panic(Err(fmt.Sprintf("ERR key '%s': %v; DEL removes it", Quote(n.key), err)))
@@ -234,10 +233,10 @@ func replySize(tx Tx) (add func(n int)) {
 
 // stored is replySize for a result that may be stored, and so may be larger than a reply.
 func stored(tx Tx) func(n int) {
-	whole, claim, size := Whole(tx), claimOf(tx), 0
+	claim, size := claimOf(tx), 0
 	return func(n int) {
 		const overhead = 16
-		spend(whole, n)
+		spend(tx, n)
 		if size += n + overhead; size > tree.MaxWriteBytes {
 			panic(*refuse("the result would take more than %d bytes", tree.MaxWriteBytes))
 		}

@@ -44,7 +44,7 @@ type poppedID struct {
 
 // notePop follows the removal of count elements from one end of c, of which id was the first.
 func (c *collection) notePop(id []byte, count int, backward bool) {
-	b := Whole(c.tx).Bounds()
+	b := c.tx.Bounds()
 	if b == nil || len(id) == 0 || len(id) > maxIDBytes || c.Len() == 0 {
 		return
 	}
@@ -69,7 +69,7 @@ func (c *collection) notePop(id []byte, count int, backward bool) {
 // beforeRemoval comes before a script removes members of a sorted set by name. If they begin with the
 // first one, that is a pop too: schedulers take the jobs that are due in this way.
 func (c *collection) beforeRemoval(names [][]byte) {
-	if Whole(c.tx).Bounds() == nil || (*nodes)(c).ColdDisk() == nil {
+	if c.tx.Bounds() == nil || (*nodes)(c).ColdDisk() == nil {
 		return
 	}
 	z := sortedOf(c)

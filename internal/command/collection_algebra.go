@@ -101,7 +101,7 @@ type combination struct {
 	operands  []operand
 	aggregate func(a, b float64) float64
 	steps     int // members that were read or looked up
-	tx        WholeTx
+	tx        Tx
 }
 
 // maxSteps limits the work of an operation. Its result does not: it may be empty, and a command may
@@ -119,7 +119,7 @@ func (in *combination) step(member []byte) {
 
 // openOperands opens keys that must be sets, or one of the other kinds.
 func openOperands(tx Tx, keys [][]byte, others ...keyspace.Kind) *combination {
-	in := &combination{operands: make([]operand, len(keys)), aggregate: sumScores, tx: Whole(tx)}
+	in := &combination{operands: make([]operand, len(keys)), aggregate: sumScores, tx: tx}
 	opened := map[string]operand{} // so that a key that is named often takes its memory once
 	for i, key := range keys {
 		o, known := opened[string(key)]

@@ -31,9 +31,8 @@ type growth struct {
 
 // noteAdded is called before a collection is saved.
 func (c *collection) noteAdded() {
-	whole := Whole(c.tx)
-	b := whole.Bounds()
-	if b == nil || !c.Grew() || whole.Timing() != Long {
+	b := c.tx.Bounds()
+	if b == nil || !c.Grew() || c.tx.Timing() != Long {
 		return
 	}
 	if b.grown == nil {
@@ -56,7 +55,7 @@ func (c *collection) noteAdded() {
 }
 
 // moveGrown is called after each command, when its collections are closed.
-func moveGrown(tx WholeTx) {
+func moveGrown(tx Tx) {
 	b := tx.Bounds()
 	if b == nil || b.grown == nil {
 		return

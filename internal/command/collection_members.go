@@ -207,7 +207,7 @@ func parsePicks(args [][]byte, word string) (count int64, with bool) {
 // randomRank returns a rank below n. A dry run cannot know what the real command will draw, and
 // would fetch another member in each round. So it always gets the same one.
 func randomRank(tx Tx, n int) int {
-	if envOf(tx).InDryRun {
+	if tx.Env().InDryRun {
 		return n - 1
 	}
 	return rand.IntN(n)

@@ -183,41 +183,40 @@ const manyArgs = 64
 // Run evaluates a call of class Read, ReadAll or Write. The parameter scripts is the interpreter
 // for the commands that need Lua. If it is nil, these commands are refused.
 func (c *Call) Run(tx Tx, scripts Interpreter) (reply Reply) {
-	whole := Whole(tx)
-	tx = whole
 	defer func() { // a command may end with panic(reply), and has no effect then
-		whole.ReleaseSnapshot()
-		whole.NodeCache().Release()
+		tx.ReleaseSnapshot()
+		tx.NodeCache().Release()
 		if reason := recover(); reason != nil {
 			var ok bool
 			if reply, ok = reason.(Reply); !ok {
 				panic(reason)
 			}
-			whole.Abort()
+			tx.Abort()
 		}
 	}()
 	if len(c.Args) > manyArgs && c.ticket == nil && c.writer == 0 {
 		spendSteps(tx, len(c.Args)) // a million members are added without a call of tx
-		if planner := envOf(tx).Leader; planner != nil && (c.Spec == transaction || c.Spec.Script && whole.Bounds() == nil) {
+		if planner := tx.Env().Leader; planner != nil && (c.Spec == transaction || c.Spec.Script && tx.Bounds() == nil) {
 			planner.NoteWidth(len(c.Args))
 		}
 	}
-	if c.Spec.Is(takenWhenFull) && whole.Bounds() == nil {
+	if c.Spec.Is(takenWhenFull) && tx.Bounds() == nil {
 		claimOf(tx).Raise(headroom.Tolerated)
 	}
-	if !c.writes() && whole.Bounds() == nil {
+	if !c.writes() && tx.Bounds() == nil {
 		noteRead(tx)
 	}
+	inner := tx // what the command sees
 	if pop := c.pop(); pop != nil && c.writer == 0 {
-		tx = beginDelivery(whole, pop)
+		inner = beginDelivery(tx, pop)
 	}
 	switch {
 	case c.ticket != nil:
-		return c.runOnce(whole, scripts)
+		return c.runOnce(tx, scripts)
 	case c.writer != 0:
-		return c.runAsWriter(whole, scripts)
+		return c.runAsWriter(tx, scripts)
 	case c.IsTransaction():
-		return runTransaction(tx, scripts, c.Args)
+		return runTransaction(inner, scripts, c.Args)
 	case c.Spec.Level > 0 && levelOf(tx) < c.Spec.Level:
 		if early := c.Spec.Early(c.Args); early != nil {
 			return *early
@@ -226,16 +225,16 @@ func (c *Call) Run(tx Tx, scripts Interpreter) (reply Reply) {
 	case c.namesHidden(tx):
 		return *errReserved()
 	case c.DB != 0 && !c.Spec.Script:
-		tx = c.enterDatabase(tx)
+		inner = c.enterDatabase(inner)
 	case c.Spec.Script && scripts != nil && c.pop() != nil:
-		return c.runPoll(whole, scripts)
+		return c.runPoll(tx, scripts)
 	case c.Spec.Script && scripts != nil:
-		return scripts.Run(tx, c)
+		return scripts.Run(inner, c)
 	case c.Spec.Script:
 		return Err("ERR scripts are not offered here")
 	}
-	reply = c.Spec.Run(tx, c.Args)
-	moveGrown(whole)
+	reply = c.Spec.Run(inner, c.Args)
+	moveGrown(tx)
 	return reply
 }
 

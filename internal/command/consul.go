@@ -314,7 +314,7 @@ func walkConsulRecords(tx Tx, ops []consulOp) (revision uint64, keys []consulKey
 	var taken []consulKey
 	var room, hiddenRoom consulRoom
 	fits, ofAttributes := true, keyspace.AttributesOf(nil)
-	revision, values, err := Whole(tx).Walk(nil, spans[0].from, func(key []byte, m Meta) Step {
+	revision, values, err := tx.Walk(nil, spans[0].from, func(key []byte, m Meta) Step {
 		for len(spans) > 0 && !spans[0].has(key) && bytes.Compare(spans[0].from, key) < 0 {
 			spans = spans[1:]
 		}
@@ -520,7 +520,7 @@ func runConsulSessions(tx Tx, args [][]byte) Reply {
 	var found []consulKey
 	var room consulRoom
 	fits := true
-	_, values, err := Whole(tx).Walk(keyspace.Leases, keyspace.Leases, func(key []byte, m Meta) Step {
+	_, values, err := tx.Walk(keyspace.Leases, keyspace.Leases, func(key []byte, m Meta) Step {
 		fits, found = room.take(m.ValueLen), append(found, consulKey{key: bytes.Clone(key), meta: m})
 		return Step{Take: fits, Stop: !fits}
 	})

@@ -138,7 +138,7 @@ func runEtcd(tx Tx, s *Spec, args [][]byte) Reply {
 	if r.Verb == mvcc.Sweep {
 		claimOf(tx).Raise(headroom.Collector)
 	}
-	if disk, reads := envOf(tx).Disk.(txenv.ReadDisk); reads && s.Name == "etcd|scan" {
+	if disk, reads := tx.Env().Disk.(txenv.ReadDisk); reads && s.Name == "etcd|scan" {
 		// The reply is a copy, made by Encode. So the values of a list need not become garbage.
 		arena := new(buffer.Arena)
 		disk.SetArena(arena)
@@ -195,7 +195,7 @@ func (r etcdRecords) Index(key []byte) (uint64, bool) {
 }
 
 func (r etcdRecords) Walk(prefix, from []byte, visit func(key []byte, index uint64, size int) (take, stop bool)) ([][]byte, error) {
-	_, values, err := Whole(r.tx).Walk(prefix, from, func(key []byte, m Meta) (step Step) {
+	_, values, err := r.tx.Walk(prefix, from, func(key []byte, m Meta) (step Step) {
 		step.Take, step.Stop = visit(key, m.Version, m.ValueLen)
 		return step
 	})
@@ -219,7 +219,7 @@ func (r etcdRecords) RenewedUntil(id []byte) int64             { return renewedU
 
 // Fetcher implements mvcc.Paged.
 func (r etcdRecords) Fetcher() (fetch func(key []byte)) {
-	if disk := envOf(r.tx).Disk; disk != nil && disk.Cold() {
+	if disk := r.tx.Env().Disk; disk != nil && disk.Cold() {
 		return disk.Fetch
 	}
 	return nil

@@ -190,7 +190,7 @@ func openHash(tx Tx, key []byte, only ...[]byte) hash {
 // expiryIsLogged reports whether full disks keep the expired fields, and the time in the log has
 // passed them all.
 func (h *hash) expiryIsLogged() bool {
-	env := envOf(h.c.tx)
+	env := h.c.tx.Env()
 	if !env.KeepsExpired {
 		return false
 	}
@@ -266,7 +266,7 @@ func ExpireFields(tx Tx, timer []byte, limit int) (expired, used int) {
 				panic(reason)
 			}
 			expired = 0
-			_ = Whole(tx).Write(timer, nil, tx.Now()+retryFieldsAfter, keyspace.String) // the key has been stored before
+			_ = tx.Write(timer, nil, tx.Now()+retryFieldsAfter, keyspace.String) // the key has been stored before
 		}
 	}()
 	db, key, ok := keyspace.HashOfTimer(timer)

@@ -227,7 +227,7 @@ func fewCodeRecords(tx Tx) (keys, values [][]byte, few bool) {
 		return nil, nil, true
 	}
 	prefix, size := []byte(keyspace.CodePrefix), 0
-	_, values, err := Whole(inDatabase(tx, 0)).Walk(prefix, prefix, func(key []byte, m Meta) Step {
+	_, values, err := inDatabase(tx, 0).Walk(prefix, prefix, func(key []byte, m Meta) Step {
 		keys, size = append(keys, bytes.Clone(key)), size+m.ValueLen
 		few = len(keys) <= mostRecords && size <= mostBytes
 		return Step{Take: few, Stop: !few}

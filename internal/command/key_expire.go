@@ -73,7 +73,7 @@ func setExpiry(tx Tx, key []byte, expireAt int64) Reply {
 	}
 	forgetListExpiry(tx, key, meta)
 	// Redisson's locks are hashes. Their renewals must not count as growth on full disks.
-	if leader := envOf(tx).Leader; leader != nil && meta.Kind.Collection() && leader.MayRenew(key) {
+	if leader := tx.Env().Leader; leader != nil && meta.Kind.Collection() && leader.MayRenew(key) {
 		writeKind(tx, key, value, expireAt, meta.Kind)
 	} else {
 		rewrite(tx, key, value, expireAt, meta.Kind)

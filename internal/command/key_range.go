@@ -21,16 +21,6 @@ var rangeRows = []*Spec{
 var delPrefix = row("delprefix", -2, Write, write, oneKey(deletes|prefixed), "generic", "7.4.0", "prefix [LIMIT count]",
 	"Delete the keys that begin with a prefix.", runDelPrefix, Walks, level(keyspace.LevelRanges), in("dangerous"), differs("Redis lacks this command."))
 
-// Walker is a Tx that has its keys in order.
-type Walker interface {
-	// Walk passes live keys to visit, in order and at one moment: those that begin with prefix and
-	// are not below from. from must not be below prefix. Walk returns the revision of that moment,
-	// and the values of the keys that visit has taken. Writers wait meanwhile, so visit must be
-	// quick and must end the walk soon. It must not call the Tx, or keep the key. Values are
-	// records, as with Tx.Get; the Tx then shows the pieces of the strings among them.
-	Walk(prefix, from []byte, visit func(key []byte, m Meta) Step) (revision uint64, values [][]byte, err error)
-}
-
 // Step is what Walk does after it has passed a key. The zero value goes on to the next key.
 type Step struct {
 	Take bool   // return the key's value
@@ -47,7 +37,7 @@ func walkVisible(tx Tx, prefix, from []byte, visit func(key []byte, m Meta) Step
 		from = prefix
 	}
 	rule := ruleOf(tx)
-	return Whole(tx).Walk(prefix, from, func(key []byte, m Meta) Step {
+	return tx.Walk(prefix, from, func(key []byte, m Meta) Step {
 		switch {
 		case !rule.Hides(key):
 			return visit(key, m)
@@ -61,7 +51,7 @@ func walkVisible(tx Tx, prefix, from []byte, visit func(key []byte, m Meta) Step
 // walkFailed returns the reply to a command whose walk has failed. It also refuses the transaction
 // or script of that command.
 func walkFailed(tx Tx, err error) Reply {
-	if b := Whole(tx).Bounds(); b != nil {
+	if b := tx.Bounds(); b != nil {
 		b.noteError(err)
 	}
 	return *refuse("%v", err)

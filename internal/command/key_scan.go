@@ -115,7 +115,7 @@ func runKeys(tx Tx, args [][]byte) Reply {
 // eachInSnapshot calls fn for the keys with a prefix as they were at one moment, until fn returns
 // false. It does nothing, and returns false, in a transaction whose keys nobody else can change.
 func eachInSnapshot(tx Tx, prefix []byte, inOrder bool, fn func(key []byte) (more bool)) (done bool) {
-	keys := envOf(tx).Keys
+	keys := tx.Env().Keys
 	if keys == nil {
 		return false
 	}
@@ -179,7 +179,7 @@ type walk struct {
 // of time, and ends the walk then. One step can have all keys that are not applied yet, and a long
 // pattern takes 0.1 s for each megabyte of them.
 func (w *walk) late(key []byte) bool {
-	b := Whole(w.tx).Bounds()
+	b := w.tx.Bounds()
 	if w.untimed += len(key); b == nil || w.untimed < keysStepBytes {
 		return false
 	}

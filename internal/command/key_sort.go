@@ -140,7 +140,7 @@ func (o sortOptions) run(tx Tx, key []byte) Reply {
 func (o sortOptions) results(tx Tx, key []byte) iter.Seq2[[]byte, bool] {
 	c, kind := openOneOf(tx, key, keyspace.Set, keyspace.List, keyspace.SortedSet)
 	// Redis sorts the set if it stores the result, or gives it to a script.
-	if o.unsorted && kind == keyspace.Set && (o.stores || Whole(tx).Bounds() != nil) {
+	if o.unsorted && kind == keyspace.Set && (o.stores || tx.Bounds() != nil) {
 		o.unsorted, o.by, o.alpha = false, nil, true
 	}
 	n := lengthOf(c, kind)
@@ -229,7 +229,7 @@ func (o sortOptions) weigh(tx Tx, member []byte) (order uint64, text []byte) {
 // lookUpPattern returns what a pattern names for a member: # is the member, w_* the string in the
 // key w_member, and h_*->f a field of the hash h_member. Hidden keys count as missing.
 func lookUpPattern(tx Tx, pattern, member []byte) (value []byte, found bool) {
-	spend(Whole(tx), len(pattern)+len(member))
+	spend(tx, len(pattern)+len(member))
 	before, after, ok := bytes.Cut(pattern, []byte("*"))
 	if !ok {
 		if string(pattern) == "#" {

@@ -48,7 +48,7 @@ func TickSlowLeaseClock(tx Tx, spares bool, commit time.Duration) (err error) {
 	if t.Level < keyspace.LevelLeaseClock {
 		return nil
 	}
-	if leases := envOf(tx).Leases; leases != nil {
+	if leases := tx.Env().Leases; leases != nil {
 		t.Rest = leases.LeaseRest()
 	}
 	c, _ := readLeaseClock(tx)
@@ -61,7 +61,7 @@ func startTimer(tx Tx, id []byte, ttl int64) (deadline int64) {
 	// Without this tick, a delay of the first one would count, or a rest that is too long for this
 	// lease. A long command must leave the clock alone, and no rest lasts beside one.
 	c, ticks := readLeaseClock(tx)
-	if !ticks || (c.RestLeft(tx.Now()) > leaseclock.RestFor(ttl) && Whole(tx).Timing() != Long) {
+	if !ticks || (c.RestLeft(tx.Now()) > leaseclock.RestFor(ttl) && tx.Timing() != Long) {
 		must(TickLeaseClock(tx, false))
 	}
 	must(tx.Put(keyspace.Timer(id), nil, tx.Latest()+ttl))

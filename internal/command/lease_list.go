@@ -30,7 +30,7 @@ func runLeaseList(tx Tx, args [][]byte) Reply {
 	}
 	var names [][]byte
 	more := false
-	_, values, err := Whole(tx).Walk(keyspace.Leases, from, func(key []byte, _ Meta) Step {
+	_, values, err := tx.Walk(keyspace.Leases, from, func(key []byte, _ Meta) Step {
 		if more = len(names) == count; !more {
 			names = append(names, bytes.Clone(key))
 		}

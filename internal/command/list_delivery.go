@@ -25,14 +25,14 @@ func (c *Call) pop() *delivery.Pop { return delivery.Of(c.popHolder) }
 
 // delivering is the Tx of such a call.
 type delivering struct {
-	WholeTx
+	Tx
 	pop *delivery.Pop
 }
 
-func (d *delivering) Unwrap() Tx { return d.WholeTx }
+func (d *delivering) Pop() *delivery.Pop { return d.pop }
 
 // beginDelivery returns the Tx of a pop, after it has deleted the records that the pop confirms.
-func beginDelivery(tx WholeTx, pop *delivery.Pop) Tx {
+func beginDelivery(tx Tx, pop *delivery.Pop) Tx {
 	for _, id := range pop.Confirmed {
 		dropDelivery(tx, id)
 	}
@@ -41,18 +41,18 @@ func beginDelivery(tx WholeTx, pop *delivery.Pop) Tx {
 
 // popToKeep returns nil unless what the command takes from c needs a record.
 func popToKeep(tx Tx, c *collection) *delivery.Pop {
-	d, wanted := as[*delivering](tx)
-	if !wanted || slices.ContainsFunc(d.pop.Except, func(key []byte) bool { return bytes.Equal(key, c.key) }) {
+	pop := tx.Pop()
+	if pop == nil || slices.ContainsFunc(pop.Except, func(key []byte) bool { return bytes.Equal(key, c.key) }) {
 		return nil
 	}
 	if c.kind != keyspace.SortedSet {
-		return d.pop
+		return pop
 	}
-	inPoll := Whole(tx).Bounds() != nil // its record must have the job's queue
+	inPoll := tx.Bounds() != nil // its record must have the job's queue
 	if inPoll || levelOf(tx) < keyspace.LevelSortedDeliveries {
 		return nil
 	}
-	return d.pop
+	return pop
 }
 
 // keep is keepPopped for a list, if the pop needs a record.
@@ -97,7 +97,7 @@ func keepPopped(tx Tx, c *collection, pop *delivery.Pop, record *delivery.Record
 	}
 	id, value := encodeFor(tx, pop, record)
 	writeKind(tx, id.Key(), value, 0, keyspace.String)
-	envOf(tx).Tokens.Add(id, record)
+	tx.Env().Tokens.Add(id, record)
 }
 
 // encodeFor returns the record that the pop shares, with the new elements, or else one of its own.
@@ -117,13 +117,13 @@ func encodeFor(tx Tx, pop *delivery.Pop, record *delivery.Record) (id delivery.I
 
 // hasRoomToKeep is false for a long reply on full disks, whose record would use up the reserve.
 func hasRoomToKeep(tx Tx, replyBytes int) bool {
-	leader := envOf(tx).Leader
+	leader := tx.Env().Leader
 	return leader == nil || !leader.DisksFull() || replyBytes <= receipt.FullReplyBytes
 }
 
 // runPoll runs a script that may take a scheduled job from a sorted set. If it does, runPoll keeps
 // the job as if it were popped from its queue.
-func (c *Call) runPoll(tx WholeTx, scripts Interpreter) (reply Reply) {
+func (c *Call) runPoll(tx Tx, scripts Interpreter) (reply Reply) {
 	before := sortedSetLen(inDatabase(tx, c.DB), joblib.PolledSet(c.Args))
 	keep := func(db Tx, _ [][]byte) Reply { return c.keepPolled(db, before, reply) }
 	tx.Try(func() bool { // Abort alone would not take back what the script has written
@@ -224,7 +224,7 @@ func reportDeliveries(tx Tx, confirmed, renewed []delivery.ID, renewal []byte) R
 }
 
 func dropDelivery(tx Tx, id delivery.ID) {
-	envOf(tx).Tokens.Forget(id)
+	tx.Env().Tokens.Forget(id)
 	deleteRecords(tx, id)
 }
 
@@ -252,7 +252,7 @@ func flushDeliveries(tx Tx, flushed func(db int) bool) (others bool) {
 			others = true
 		}
 	}
-	all := Whole(inDatabase(tx, 0))
+	all := inDatabase(tx, 0)
 	walk := func(prefix []byte) error {
 		_, _, err := all.Walk(prefix, prefix, func(key []byte, m Meta) Step {
 			add(key, m)

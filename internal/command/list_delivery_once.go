@@ -26,7 +26,7 @@ func (c *Call) confirmPrevious(tx Tx) {
 
 // renewFetched gives the client time to confirm a job that it gets from its receipt.
 func (c *Call) renewFetched(tx Tx) {
-	if leader := envOf(tx).Leader; leader != nil && leader.DisksFull() { // a refusal would withhold the job
+	if leader := tx.Env().Leader; leader != nil && leader.DisksFull() { // a refusal would withhold the job
 		return
 	}
 	id := delivery.TicketID(c.DB, *c.ticket)
@@ -37,7 +37,7 @@ func (c *Call) renewFetched(tx Tx) {
 
 // takeFromReceipt empties the receipt of a job that is about to return. It returns false if the slot
 // has gone on: then the client has confirmed the job through a node of release 0.10.
-func takeFromReceipt(tx WholeTx, id delivery.ID) (returns bool) {
+func takeFromReceipt(tx Tx, id delivery.ID) (returns bool) {
 	ticket := receipt.Ticket{Key: id.ReceiptKey()}
 	if _, found := tx.Lookup(ticket.Key); !found {
 		return true

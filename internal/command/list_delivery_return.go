@@ -22,7 +22,7 @@ func returnDelivery(tx Tx, id delivery.ID, version uint64) Reply {
 	if !found {
 		return NilArray()
 	}
-	returns := takeFromReceipt(Whole(tx), id)
+	returns := takeFromReceipt(tx, id)
 	if !returns {
 		return NilArray()
 	}

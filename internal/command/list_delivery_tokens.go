@@ -12,7 +12,7 @@ import (
 // notePushed is called for the elements that a client adds to c. Each one takes the place of an equal
 // element in the oldest record that has one.
 func notePushed(tx Tx, c *collection, elements ...[]byte) {
-	tokens := envOf(tx).Tokens
+	tokens := tx.Env().Tokens
 	if tokens == nil {
 		return
 	}
@@ -35,7 +35,7 @@ func notePushed(tx Tx, c *collection, elements ...[]byte) {
 // takeFromRecord removes one element of c from the record of a delivery, if that has it.
 func takeFromRecord(tx Tx, id delivery.ID, c *collection, element []byte) bool {
 	if meta, found := tx.Lookup(id.Key()); !found || meta.ValueLen > delivery.MaxTokenRecordBytes {
-		envOf(tx).Tokens.Forget(id)
+		tx.Env().Tokens.Forget(id)
 		return false
 	}
 	value, _, _ := fetchAny(tx, id.Key())

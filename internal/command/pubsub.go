@@ -67,10 +67,10 @@ func publishAs(kind note.Kind) func(Tx, [][]byte) Reply {
 		case note.OfSentinel(channel):
 			return *refuse("%s is a channel of Redis Sentinel, on which only the nodes publish", channel)
 		}
-		for b := Whole(tx).Bounds(); b != nil; b = b.outer() {
+		for b := tx.Bounds(); b != nil; b = b.outer() {
 			must(b.write(len(channel) + len(message)))
 		}
-		Whole(tx).Note(note.Note{Kind: kind, Name: channel, Body: message})
+		tx.Note(note.Note{Kind: kind, Name: channel, Body: message})
 		return Int(0)
 	}
 }

@@ -17,12 +17,6 @@ const (
 	smallReplyBytes = 1 << 20
 )
 
-// Roomy is a Tx in which a reply may be longer than 64 MiB. It is not meant for other programs.
-type Roomy interface {
-	// ReplyRoom returns the limit. It may first wait until other long replies are built.
-	ReplyRoom() (bytes int)
-}
-
 // room limits one reply. Without a transaction, the limit is maxReplyBytes.
 type room struct {
 	tx    Tx
@@ -35,6 +29,10 @@ type room struct {
 func (r *room) fits(n int) bool {
 	if n <= smallReplyBytes {
 		return true
+	}
+	if r.tx == nil {
+		r.limit = maxReplyBytes
+		return n <= r.limit
 	}
 	if n > maxReplyBytes && r.limit == 0 {
 		r.limit = max(maxReplyBytes, replyRoom(r.tx))
@@ -57,7 +55,7 @@ func (r *room) need(n int) {
 }
 
 // claimOf returns what the command may take of its node's memory.
-func claimOf(tx Tx) *headroom.Claim { return envOf(tx).Claim }
+func claimOf(tx Tx) *headroom.Claim { return tx.Env().Claim }
 
 // needMemory ends the command unless its claim was granted. A node then takes back the whole
 // transaction or script.
@@ -88,4 +86,12 @@ func storedBytes(tx Tx, keys [][]byte) int {
 		sum += int64(meta.ValueLen)
 	}
 	return int(min(sum, math.MaxInt32))
+}
+
+// replyRoom returns 0 unless a reply may be longer than maxReplyBytes.
+func replyRoom(tx Tx) int {
+	if replies := tx.Env().Replies; replies != nil {
+		return replies.ReplyRoom()
+	}
+	return 0
 }

@@ -39,7 +39,7 @@ var stringRows = []*Spec{
 func runGet(tx Tx, args [][]byte) Reply {
 	// GetAll shows nothing but values. So a lock can be renewed beside a long script that has checked
 	// it.
-	if Whole(tx).Timing() == Long {
+	if tx.Timing() == Long {
 		if values, err := tx.GetAll(args[1:], maxReplyBytes); err == nil && values[0] != nil {
 			return Bulk(values[0])
 		}

@@ -80,7 +80,7 @@ func (s *openedString) read(from, to int64) []byte {
 	if s.pieces == nil {
 		return s.whole[from:to]
 	}
-	spend(Whole(s.tx), int(to-from))    // missing pieces take time too
+	spend(s.tx, int(to-from))           // missing pieces take time too
 	if to-from > DefaultMaxValueBytes { // a node with little memory has no values of this length
 		needMemory(claimOf(s.tx).Expects(int(to - from)))
 	}
@@ -143,7 +143,7 @@ func putBitmap(tx Tx, key, value []byte, reply Reply) Reply {
 func stringValue(tx Tx, record []byte, kind keyspace.Kind) ([]byte, error) {
 	if kind == keyspace.Pieces {
 		length, _ := tree.StringLen(record, kind) // StringValue returns this error too
-		spend(Whole(tx), length)
+		spend(tx, length)
 	}
 	return tree.StringValue(record, kind, func(key []byte) ([]byte, error) {
 		node, _, _, err := tx.Get(key)

@@ -3,8 +3,12 @@ package command
 import (
 	"errors"
 
+	"github.com/raftcask/raftcask/internal/data/delivery"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/note"
+	"github.com/raftcask/raftcask/internal/data/receipt"
 	"github.com/raftcask/raftcask/internal/data/tree"
+	"github.com/raftcask/raftcask/internal/data/txenv"
 )
 
 // Meta is what is known about a key without reading its value.
@@ -59,7 +63,69 @@ type Tx interface {
 	// returns the cursor for the next call, or 0 at the end. An iteration includes every key that
 	// exists from its start to its end. fn must not keep a reference to the key.
 	Scan(cursor uint64, count int, fn func(key []byte, m Meta)) (next uint64)
+	// Walk passes live keys to visit, in order and at one moment: those that begin with prefix and
+	// are not below from. from must not be below prefix. Walk returns the revision of that moment,
+	// and the values of the keys that visit has taken. Writers wait meanwhile, so visit must be
+	// quick and must end the walk soon. It must not call the Tx, or keep the key. Values are
+	// records, as with Tx.Get; the Tx then shows the pieces of the strings among them.
+	Walk(prefix, from []byte, visit func(key []byte, m Meta) Step) (revision uint64, values [][]byte, err error)
+
+	receipt.Book
+
+	// Write is Put for a record that is not a string. Unlike Put and Delete, it does not hand the
+	// nodes of the head that it replaces to the trash, and it is allowed on a full disk.
+	Write(key, value []byte, expireAt int64, kind keyspace.Kind) error
+	// Flush deletes all records of a scope at once.
+	Flush(scope keyspace.Scope) error
+	// NoteGrowth tells that the command needs more space, so that a full disk refuses it.
+	NoteGrowth()
+	// Abort takes back what a command has written before it broke off with an error.
+	Abort()
+	// HoldSnapshot makes all further reads see one read snapshot, until ReleaseSnapshot.
+	HoldSnapshot()
+	ReleaseSnapshot()
+	// NodeCache returns the cache for the nodes of collections, or nil. Call.Run releases it.
+	NodeCache() *tree.Cache
+	// KeysByDatabase counts the clients' keys. It may include expired ones.
+	KeysByDatabase() [keyspace.Databases]int
+	// Events returns the value of notify-keyspace-events.
+	Events() note.Setting
+	// Note adds a copy of a note to the transaction.
+	Note(n note.Note)
+	// SetWriter says which client makes the next changes; 0 stands for any.
+	SetWriter(writer uint64)
+	// Database returns the number of the database whose keys the transaction shows.
+	Database() int
+	// Bounds returns the limits of the innermost transaction or script, or nil outside of them.
+	Bounds() *Bounded
+	// Pop returns nil unless the elements that the command pops must be kept (list_delivery.go).
+	Pop() *delivery.Pop
+	// Env returns what the node offers besides the data. It is never nil.
+	Env() *txenv.Env
+
+	// Spend counts work that the transaction does not see, in steps of about one lookup. If it
+	// returns true, the command must end. Its reply and its effects are then ignored. The other
+	// methods count their own work, and end the command with panic(reply).
+	Spend(steps int) (stop bool)
+	// Timing says what Spend does.
+	Timing() Timing
+	// Later calls fn as soon as it is certain that the command will not be evaluated again. That is
+	// for what cannot be taken back, such as a line in the log.
+	Later(fn func())
 }
+
+// Plain has the methods of Tx that only its wrappers give a meaning. A transaction that wraps no
+// other one embeds it.
+type Plain struct{}
+
+// Database returns 0.
+func (Plain) Database() int { return 0 }
+
+// Bounds returns nil.
+func (Plain) Bounds() *Bounded { return nil }
+
+// Pop returns nil.
+func (Plain) Pop() *delivery.Pop { return nil }
 
 // ErrTooMuch is returned by Tx.GetAll if the values together are longer than maxBytes.
 var ErrTooMuch = errors.New("the values are too long together")
@@ -123,4 +189,12 @@ func CountEach(tx Tx, keys [][]byte) (int, error) {
 		}
 	}
 	return n, nil
+}
+
+// checkLength returns the error of Put if no value may be this long.
+func checkLength(tx Tx, valueBytes int) error {
+	if values := tx.Env().Values; values != nil {
+		return values.CheckLength(valueBytes)
+	}
+	return nil
 }

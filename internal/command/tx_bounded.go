@@ -10,8 +10,7 @@ import (
 )
 
 const (
-	// untimedTransactionTime limits a transaction on a Tx of another program, which may hold up
-	// other writes.
+	// untimedTransactionTime limits a transaction on a Tx whose time the node does not limit.
 	untimedTransactionTime = 500 * time.Millisecond
 	// maxTransactionBytes limits the size of all changes. If they did not fit into one log entry,
 	// the leader would stop. A single change may be larger.
@@ -28,15 +27,14 @@ const (
 // error reply. Then the caller must undo their effects, and must not use their replies.
 type Bounded struct {
 	Tx
-	beyondTx
 	what             string
 	limit            time.Duration
 	deadline         time.Time
 	written, replied int
 	refusal          *Reply
-	level            int               // see levelOf; 0 until it is read
-	writes           int               // how many keys it probably writes, if it writes at all
-	longest          *longestValues    // a pointer, because released programs may compare a Bounded
+	level            int // see levelOf; 0 until it is read
+	writes           int // how many keys it probably writes, if it writes at all
+	longest          *longestValues
 	grown            *grownCollections // nil until a long command has added to a collection
 	popped           *poppedID         // nil unless the store is cold
 }
@@ -44,27 +42,22 @@ type Bounded struct {
 // Bound limits a transaction or a script. The second argument is "transaction" or "script", for the
 // error reply.
 func Bound(tx Tx, what string, limit time.Duration) *Bounded {
-	return &Bounded{Tx: tx, beyondTx: Whole(tx), what: what, limit: limit, deadline: time.Now().Add(limit)}
+	return &Bounded{Tx: tx, what: what, limit: limit, deadline: time.Now().Add(limit)}
 }
 
 // boundTransaction limits a transaction. A node limits its time like that of any command.
 func boundTransaction(tx Tx) *Bounded {
-	if Whole(tx).Timing() == Untimed {
+	if tx.Timing() == Untimed {
 		return Bound(tx, "transaction", untimedTransactionTime)
 	}
 	return Bound(tx, "transaction", endless)
 }
 
-var _ WholeTx = (*Bounded)(nil)
-
 // Bounds returns b.
 func (b *Bounded) Bounds() *Bounded { return b }
 
-// Unwrap returns the Tx that b limits.
-func (b *Bounded) Unwrap() Tx { return b.Tx }
-
 // outer returns the limits of the transaction that contains this script, or nil.
-func (b *Bounded) outer() *Bounded { return Whole(b.Tx).Bounds() }
+func (b *Bounded) outer() *Bounded { return b.Tx.Bounds() }
 
 // Refusal returns the reply if a limit was exceeded, and nil otherwise.
 func (b *Bounded) Refusal() *Reply { return b.refusal }
@@ -76,7 +69,7 @@ func (b *Bounded) refuse(format string, a ...any) {
 }
 
 func (b *Bounded) checkTime() {
-	if Whole(b.Tx).Spend(1) {
+	if b.Tx.Spend(1) {
 		b.refuse("was interrupted")
 	}
 	if b.limit != endless && time.Now().After(b.deadline) {

@@ -13,14 +13,14 @@ import (
 // database is the Tx of one of the databases 1 to 15. Hidden keys, such as nodes, belong to no
 // database and pass unchanged. No other Tx wraps a database.
 type database struct {
-	WholeTx
+	Tx
 	number int
 }
 
 // inDatabase returns the Tx of a database. The given tx may show any database.
 func inDatabase(tx Tx, number int) Tx {
 	if d, ok := tx.(*database); ok {
-		tx = d.WholeTx
+		tx = d.Tx
 	}
 	if number == 0 {
 		return tx
@@ -28,7 +28,7 @@ func inDatabase(tx Tx, number int) Tx {
 	if !ruleOf(tx).Whole {
 		panic(*refuse(`database %d needs feature level 1, which the cluster has not reached: "raftcask cluster status" says why`, number))
 	}
-	return &database{Whole(tx), number}
+	return &database{tx, number}
 }
 
 // enterDatabase returns the Tx of the call's database.
@@ -51,9 +51,7 @@ func checkKeyFits(tx Tx, key []byte) {
 }
 
 // databaseOf returns the number of the database that tx shows.
-func databaseOf(tx Tx) int { return Whole(tx).Database() }
-
-func (d *database) Unwrap() Tx { return d.WholeTx }
+func databaseOf(tx Tx) int { return tx.Database() }
 
 func (d *database) stored(key []byte) []byte {
 	if keyspace.Reserved(key) {
@@ -71,29 +69,29 @@ func (d *database) allStored(keys [][]byte) [][]byte {
 }
 
 func (d *database) Database() int                              { return d.number }
-func (d *database) Lookup(key []byte) (Meta, bool)             { return d.WholeTx.Lookup(d.stored(key)) }
-func (d *database) Get(key []byte) ([]byte, Meta, bool, error) { return d.WholeTx.Get(d.stored(key)) }
-func (d *database) Count(keys [][]byte) (int, error)           { return d.WholeTx.Count(d.allStored(keys)) }
-func (d *database) Delete(key []byte) error                    { return d.WholeTx.Delete(d.stored(key)) }
+func (d *database) Lookup(key []byte) (Meta, bool)             { return d.Tx.Lookup(d.stored(key)) }
+func (d *database) Get(key []byte) ([]byte, Meta, bool, error) { return d.Tx.Get(d.stored(key)) }
+func (d *database) Count(keys [][]byte) (int, error)           { return d.Tx.Count(d.allStored(keys)) }
+func (d *database) Delete(key []byte) error                    { return d.Tx.Delete(d.stored(key)) }
 
 func (d *database) WrittenSince(key []byte, index uint64) bool {
-	return d.WholeTx.WrittenSince(d.stored(key), index)
+	return d.Tx.WrittenSince(d.stored(key), index)
 }
 
 func (d *database) GetAll(keys [][]byte, maxBytes int) ([][]byte, error) {
-	return d.WholeTx.GetAll(d.allStored(keys), maxBytes)
+	return d.Tx.GetAll(d.allStored(keys), maxBytes)
 }
 
 func (d *database) Put(key, value []byte, expireAt int64) error {
-	return d.WholeTx.Put(d.stored(key), value, expireAt)
+	return d.Tx.Put(d.stored(key), value, expireAt)
 }
 
 func (d *database) Write(key, value []byte, expireAt int64, kind keyspace.Kind) error {
-	return d.WholeTx.Write(d.stored(key), value, expireAt, kind)
+	return d.Tx.Write(d.stored(key), value, expireAt, kind)
 }
 
 func (d *database) Scan(cursor uint64, count int, fn func(key []byte, m Meta)) (next uint64) {
-	return d.WholeTx.Scan(cursor, count, func(stored []byte, m Meta) {
+	return d.Tx.Scan(cursor, count, func(stored []byte, m Meta) {
 		if db, key, _ := keyspace.SplitDatabase(stored); db == d.number {
 			fn(key, m)
 		}
@@ -101,7 +99,7 @@ func (d *database) Scan(cursor uint64, count int, fn func(key []byte, m Meta)) (
 }
 
 func (d *database) Walk(prefix, from []byte, visit func(key []byte, m Meta) Step) (revision uint64, values [][]byte, err error) {
-	return d.WholeTx.Walk(keyspace.InDatabase(d.number, prefix), keyspace.InDatabase(d.number, from), func(stored []byte, m Meta) Step {
+	return d.Tx.Walk(keyspace.InDatabase(d.number, prefix), keyspace.InDatabase(d.number, from), func(stored []byte, m Meta) Step {
 		step := visit(stored[keyspace.DatabaseOverhead:], m)
 		if step.Seek != nil {
 			step.Seek = keyspace.InDatabase(d.number, step.Seek)
@@ -117,7 +115,7 @@ const fewKeys = 2000
 // runFlushDB deletes the keys of one database.
 func runFlushDB(tx Tx, args [][]byte) Reply {
 	checkFlushOptions(args)
-	db, counts := databaseOf(tx), Whole(tx).KeysByDatabase()
+	db, counts := databaseOf(tx), tx.KeysByDatabase()
 	own := counts[db]
 	counts[db] = 0
 	others := flushDeliveries(tx, func(other int) bool { return other == db })
@@ -132,12 +130,12 @@ func runFlushDB(tx Tx, args [][]byte) Reply {
 	case own <= threshold.Count(fewKeys):
 		if keys, more, err := keysWithPrefix(tx, nil, threshold.Count(fewKeys)); err == nil && !more {
 			sign := keyspace.Scope(db).Sign() // the entry keeps only the delete
-			must(Whole(tx).Write(sign, nil, 0, keyspace.String))
+			must(tx.Write(sign, nil, 0, keyspace.String))
 			must(tx.Delete(sign))
 			return deleteEach(tx, keys)
 		}
 	}
-	must(Whole(tx).Flush(keyspace.Scope(db)))
+	must(tx.Flush(keyspace.Scope(db)))
 	return OK()
 }
 
@@ -145,7 +143,7 @@ func runFlushDB(tx Tx, args [][]byte) Reply {
 func flushEachScope(tx Tx) Reply {
 	flushDeliveries(tx, func(int) bool { return true })
 	for scope := range keyspace.Scopes { // leases last, because deleting a key changes its lease
-		must(Whole(tx).Flush(scope))
+		must(tx.Flush(scope))
 	}
 	return OK()
 }
@@ -187,7 +185,7 @@ func keysWithPrefix(tx Tx, prefix []byte, limit int) (keys [][]byte, more bool, 
 // hasLeases returns true if it cannot tell.
 func hasLeases(tx Tx) (found bool) {
 	prefix := keyspace.Leases
-	_, _, err := Whole(inDatabase(tx, 0)).Walk(prefix, prefix, func([]byte, Meta) Step {
+	_, _, err := inDatabase(tx, 0).Walk(prefix, prefix, func([]byte, Meta) Step {
 		found = true
 		return Step{Stop: true}
 	})

@@ -27,8 +27,8 @@ const (
 // that the client has named. While the class is switched off, notify does nothing. Hidden
 // keys, which a node changes with SET, have no events.
 func notify(tx Tx, class eventClass, event string, key []byte) {
-	if book := Whole(tx); book.Events().Wants(class) && !keyspace.Reserved(key) {
-		book.Note(note.Note{Kind: note.Event, Number: note.EventNumber(databaseOf(tx), book.Events()), Name: []byte(event), Body: key})
+	if tx.Events().Wants(class) && !keyspace.Reserved(key) {
+		tx.Note(note.Note{Kind: note.Event, Number: note.EventNumber(databaseOf(tx), tx.Events()), Name: []byte(event), Body: key})
 	}
 }
 

@@ -49,4 +49,4 @@ func (c *Call) namesHidden(tx Tx) bool {
 func errReserved() *Reply { return refuse("this key is reserved") }
 
 // visibleLen counts the keys of the database that tx shows.
-func visibleLen(tx Tx) int { return Whole(tx).KeysByDatabase()[databaseOf(tx)] }
+func visibleLen(tx Tx) int { return tx.KeysByDatabase()[databaseOf(tx)] }

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/commandtest"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
@@ -18,7 +17,7 @@ func TestLongReadOfACollectionLeavesTheProposer(t *testing.T) {
 	for read, want := range map[string]runEnd{"LRANGE jobs 0 9": runDone, "LLEN jobs": runDone, "LRANGE jobs 0 -1": runHeavy, "LPOS jobs x": runHeavy} {
 		r := run{calls: calls(t, read), end: 1, room: 1 << 30, long: newLongCommands(0)}
 		r.replies = mem.Exec(r.calls)
-		if r.evaluate(untimedTx{command.Whole(mem)}, 0); r.why != want || (r.end == 0) != (want == runHeavy) {
+		if r.evaluate(untimedTx{mem}, 0); r.why != want || (r.end == 0) != (want == runHeavy) {
 			t.Errorf("%s: the run ends for reason %d, after %d commands", read, r.why, r.end)
 		}
 	}

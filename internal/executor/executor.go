@@ -74,13 +74,13 @@ type Long struct {
 
 // Tx is what the executor needs of a *cluster.Tx.
 type Tx interface {
-	command.WholeTx
+	command.Tx
 	Attempt(fn func()) cluster.AttemptResult
 }
 
 // ReadTx reads the store.
 type ReadTx interface {
-	command.WholeTx
+	command.Tx
 	// GetUpTo is like Get, but returns command.ErrTooMuch if the value is longer than maxBytes.
 	GetUpTo(key []byte, maxBytes int) (value []byte, m command.Meta, ok bool, err error)
 	// SawExpired reports whether a key counted as missing because it has expired.

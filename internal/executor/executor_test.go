@@ -12,6 +12,8 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/commandtest"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 	"github.com/raftcask/raftcask/transport"
@@ -107,14 +109,14 @@ func (g *fakeGroup) ReadTx() ReadTx { return newFakeTx(g, false) }
 // fakeTx reads and writes the map. A key in g.expired does not exist for readers. The proposer
 // deletes such a key when it reads it.
 type fakeTx struct {
-	command.WholeTx
+	command.Tx
 	g        *fakeGroup
 	proposer bool
 	sawGone  bool
 }
 
 // untimedTx keeps each attempt.
-type untimedTx struct{ command.WholeTx }
+type untimedTx struct{ command.Tx }
 
 func (untimedTx) Attempt(fn func()) cluster.AttemptResult {
 	fn()
@@ -122,9 +124,12 @@ func (untimedTx) Attempt(fn func()) cluster.AttemptResult {
 }
 
 func newFakeTx(g *fakeGroup, proposer bool) *fakeTx {
-	tx := &fakeTx{g: g, proposer: proposer}
-	tx.WholeTx = command.Whole(struct{ command.Tx }{tx})
-	return tx
+	return &fakeTx{Tx: commandtest.New(), g: g, proposer: proposer}
+}
+
+func (tx *fakeTx) KeysByDatabase() (keys [keyspace.Databases]int) {
+	keys[0] = len(tx.g.data)
+	return keys
 }
 
 func (tx *fakeTx) ExpiredKeys() [][]byte                  { return nil }

@@ -12,7 +12,6 @@ import (
 	"github.com/raftcask/raftcask/internal/command/eval"
 	"github.com/raftcask/raftcask/internal/data/delivery"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/data/txenv"
 	"github.com/raftcask/raftcask/internal/sys/cpulimit"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
@@ -250,7 +249,7 @@ func (r *run) evaluate(tx Tx, i int) {
 func (r *run) execute() {
 	tx := r.tx
 	call, reply := &r.calls[r.at], &r.replies[r.at]
-	if env := txenv.Find[command.Tx](tx); env != nil && env.Claim != nil {
+	if env := tx.Env(); env.Claim != nil {
 		env.PresumedWarm = r.presumedWarm != nil && r.presumedWarm[r.at]
 		env.Tokens = r.tokens
 		env.Claim.Shortage = &r.long.shortage
@@ -270,7 +269,7 @@ func (r *run) execute() {
 	case readsMuch(tx, *call):
 		r.why = runHeavy
 	case mayReadNodes(call.Spec):
-		ration := &rationed{WholeTx: tx}
+		ration := &rationed{Tx: tx}
 		*reply = call.Run(ration, r.scripts)
 		if ration.exceeded {
 			r.why = runHeavy

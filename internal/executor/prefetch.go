@@ -56,7 +56,7 @@ func newDryRuns(group Group) *dryRuns {
 }
 
 func diskOf(tx command.Tx) txenv.ReadDisk {
-	disk, _ := txenv.Of(tx).Disk.(txenv.ReadDisk)
+	disk, _ := tx.Env().Disk.(txenv.ReadDisk)
 	return disk
 }
 
@@ -113,9 +113,8 @@ func (r *run) presumeWarm(i int) {
 
 // learnMisses follows the attempt of command i, and reports whether a miss has had it taken back.
 func (r *run) learnMisses(tx Tx, i int) (foundCold bool) {
-	env := txenv.Find[command.Tx](tx)
-	missed := env != nil && (env.Waited != 0 || env.FoundCold)
-	if !missed {
+	env := tx.Env()
+	if env.Waited == 0 && !env.FoundCold {
 		return false
 	}
 	r.dryRuns.misses.noteWait(&r.calls[i], env.Waited)
@@ -227,7 +226,7 @@ func (l local) prefetch(ctx context.Context, deadline time.Time, calls []command
 		OneKey: func(i int) bool { return usesOneKey(calls[i].Spec) },
 		Run: func(dryRunTx any, i int) {
 			tx, _ := dryRunTx.(command.Tx)
-			txenv.Of(tx).Claim.Begin(r.memory)
+			tx.Env().Claim.Begin(r.memory)
 			l.observer.note(&calls[i])
 			calls[i].Run(tx, l.scripts)
 		},

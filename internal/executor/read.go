@@ -17,7 +17,6 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/data/txenv"
 )
 
 // read evaluates a run of reads on the store, until there are maxBytes of replies. If this node has
@@ -108,7 +107,7 @@ func (l local) logExpiry(ctx context.Context, tx *reader, calls []command.Call, 
 	if tx.fieldsAt == 0 && slices.ContainsFunc(tx.ExpiredKeys(), keyspace.IsFieldTimer) {
 		tx.fieldsAt = tx.Now()
 	}
-	env := txenv.Find(tx)
+	env := tx.Env()
 	lists := calls[0].Spec.Class != command.Read
 	if !lists && !env.KeepsExpired {
 		err = l.removeExpired(ctx, calls, tx.ReadTx, limit)
@@ -137,9 +136,7 @@ func (l local) logExpiry(ctx context.Context, tx *reader, calls []command.Call, 
 // advanceTime proposes an empty entry.
 func (l local) advanceTime(ctx context.Context, onFullDisks bool, limit *try) error {
 	return errors.Join(l.group.Propose(ctx, Proposal{N: 1, Deadline: limit.TryDeadline(), Eval: func(tx Tx, _ int) {
-		if env := txenv.Find[command.Tx](tx); env != nil {
-			env.LogsTime = onFullDisks
-		}
+		tx.Env().LogsTime = onFullDisks
 	}})...)
 }
 

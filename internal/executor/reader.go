@@ -28,15 +28,18 @@ type reader struct {
 	large    *largeReplies
 	building bool // The command has filled large.building.
 	claim    headroom.Claim
-	txenv.Holder
+	env      txenv.Env
 }
+
+// Env implements command.Tx.
+func (r *reader) Env() *txenv.Env { return &r.env }
 
 // Now implements command.Tx.
 func (r *reader) Now() int64 { return cmp.Or(r.fieldsAt, r.ReadTx.Now()) }
 
 func (l local) reader(tx ReadTx) *reader {
 	r := &reader{slot: l.cpu.Slot(), large: l.large}
-	r.Holder = txenv.Hold(txenv.Env{Claim: &r.claim, Replies: r})
+	r.env = txenv.Env{Claim: &r.claim, Replies: r}
 	r.claim.Pause = r.slot.End
 	r.use(tx)
 	return r
@@ -45,18 +48,17 @@ func (l local) reader(tx ReadTx) *reader {
 // use makes tx the transaction that r reads.
 func (r *reader) use(tx ReadTx) {
 	r.ReadTx = tx
-	if own := txenv.Find(r); own.KeepsExpired {
-		if inner := txenv.Find[command.Tx](tx); inner != nil {
-			inner.KeepsExpired = true
-			own.LoggedTime = inner.LoggedTime
-		}
+	inner := tx.Env()
+	if r.env.KeepsExpired {
+		inner.KeepsExpired = true
+		r.env.LoggedTime = inner.LoggedTime
 	}
-	if txenv.Of[command.Tx](tx).Keys != nil {
-		txenv.Find(r).Keys = r
+	if inner.Keys != nil {
+		r.env.Keys = r
 	}
 	if disk := diskOf(tx); disk != nil {
 		disk.SetSlot(&r.slot)
-		txenv.Find(r).Disk = disk
+		r.env.Disk = disk
 	}
 }
 
@@ -137,13 +139,10 @@ func mayReadNodes(spec *command.Spec) bool {
 // rationed is the transaction of such a command in the proposer. Once the command has met a
 // collection, it may read heavyBytes. Beyond that it fails, and must run again on the store.
 type rationed struct {
-	command.WholeTx
+	command.Tx
 	bytes    int
 	exceeded bool
 }
-
-// Unwrap lets commands find their environment.
-func (r *rationed) Unwrap() command.Tx { return r.WholeTx }
 
 func (r *rationed) Get(key []byte) ([]byte, command.Meta, bool, error) {
 	if meta, _ := r.Lookup(key); meta.Kind != keyspace.String || r.bytes > 0 {
@@ -153,7 +152,7 @@ func (r *rationed) Get(key []byte) ([]byte, command.Meta, bool, error) {
 	if r.exceeded {
 		return nil, command.Meta{}, false, command.ErrTooMuch
 	}
-	return r.WholeTx.Get(key)
+	return r.Tx.Get(key)
 }
 
 func (r *reader) GetAll(keys [][]byte, maxBytes int) ([][]byte, error) {
@@ -174,7 +173,7 @@ func (r *reader) Count(keys [][]byte) (int, error) {
 	return r.ReadTx.Count(keys)
 }
 
-// Walk implements command.Walker. It ends before it takes values for which the node has no memory.
+// Walk implements command.Tx. It ends before it takes values for which the node has no memory.
 func (r *reader) Walk(prefix, from []byte, visit func(key []byte, m command.Meta) command.Step) (revision uint64, values [][]byte, err error) {
 	admitted := r.claim.Queue()
 	if !admitted {
@@ -220,7 +219,7 @@ func (r *reader) EachKey(prefix []byte, inOrder bool, fn func(key []byte) (more 
 		r.slot.Take()
 	}
 	work := 0
-	return txenv.Of[command.Tx](r.ReadTx).Keys.EachKey(prefix, inOrder, func(key []byte) bool {
+	return r.ReadTx.Env().Keys.EachKey(prefix, inOrder, func(key []byte) bool {
 		work += len(key) + recordCost
 		if work > heavyBytes {
 			work = 0

@@ -10,7 +10,6 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/receipt"
-	"github.com/raftcask/raftcask/internal/data/txenv"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -150,7 +149,7 @@ func (c *receivedMessage) evaluate(tx Tx, i int) {
 	r.evaluate(tx, j)
 	tooLongToKeep := j < r.end && r.replies[j].Size() > c.replyBytes
 	if tooLongToKeep && !r.calls[j].IsOnce() { // ONCE has checked its own reply
-		if leader := txenv.Of[command.Tx](tx).Leader; leader != nil {
+		if leader := tx.Env().Leader; leader != nil {
 			leader.NoteUnkept()
 		}
 	}

@@ -36,7 +36,7 @@ func (m *Memory) CheckLength(valueBytes int) error {
 	return nil
 }
 
-// NodeCache is part of command.WholeTx.
+// NodeCache is part of command.Tx.
 func (m *Memory) NodeCache() *tree.Cache { return &m.nodes }
 
 // discard hands the nodes of the head under a key to the trash, and deletes its timer.

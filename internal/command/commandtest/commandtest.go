@@ -21,6 +21,7 @@ import (
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/tree"
+	"github.com/raftcask/raftcask/internal/data/txenv"
 )
 
 // Memory is a map that implements command.Tx. Run and Exec may be called concurrently. Only the
@@ -40,6 +41,8 @@ type Memory struct {
 	failed  bool              // an effect of the innermost Try has failed
 	effects []string
 	nodes   tree.Cache
+	env     txenv.Env
+	command.Plain
 }
 
 type item struct {
@@ -51,7 +54,9 @@ type item struct {
 
 // New returns an empty data set.
 func New() *Memory {
-	return &Memory{Clock: time.Now, seed: maphash.MakeSeed(), items: map[string]item{}, written: map[string]uint64{}}
+	m := &Memory{Clock: time.Now, seed: maphash.MakeSeed(), items: map[string]item{}, written: map[string]uint64{}}
+	m.env.Values = m
+	return m
 }
 
 // Run evaluates one command.
@@ -191,7 +196,7 @@ func (m *Memory) WrittenSince(key []byte, index uint64) bool { return m.written[
 // Len is part of command.Tx. It counts expired keys too.
 func (m *Memory) Len() int { return len(m.items) }
 
-// Walk implements command.Walker.
+// Walk implements command.Tx.
 func (m *Memory) Walk(prefix, from []byte, visit func(key []byte, meta command.Meta) command.Step) (revision uint64, values [][]byte, err error) {
 	for _, key := range slices.Sorted(maps.Keys(m.items)) {
 		value, meta, ok, _ := m.Get([]byte(key)) // never fails

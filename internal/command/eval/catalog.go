@@ -112,7 +112,7 @@ func (c catalog) with(added ...*library) (catalog, error) {
 }
 
 // store replaces the libraries of the catalog by others. Only new code needs room on a full disk.
-func (c catalog) store(tx command.WholeTx, libraries []*library) error {
+func (c catalog) store(tx command.Tx, libraries []*library) error {
 	next, size := catalog{libraries: libraries}, 0
 	same := func(a, b *library) bool { return b != nil && a.SHA == b.SHA }
 	var errs []error

@@ -36,7 +36,6 @@ import (
 
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/eval/internal/sandbox"
-	"github.com/raftcask/raftcask/internal/data/txenv"
 )
 
 // Limits of one script. Zero fields mean the defaults.
@@ -129,7 +128,7 @@ func (e *Engine) Time() time.Duration {
 // Run implements command.Interpreter. It compiles the scripts that it does not know yet. A caller
 // for whom others wait uses Compile instead.
 func (e *Engine) Run(tx command.Tx, call *command.Call) command.Reply {
-	if txenv.Of(tx).InDryRun {
+	if tx.Env().InDryRun {
 		return e.dryRun(tx, call)
 	}
 	return e.answer(tx, call, func(_ command.Tx, c code) (*compiled, error) { return e.compile(c) })
@@ -336,11 +335,11 @@ type job struct {
 // execute runs code within the limits. The function start leaves the result on the sandbox's stack.
 // If it fails, the code has no effect.
 func (e *Engine) execute(tx command.Tx, j job, start func(*scriptHost) error) command.Reply {
-	in, limits, env := &e.short, &e.limits, txenv.Of(tx)
+	in, limits, env := &e.short, &e.limits, tx.Env()
 	if env.InDryRun {
 		in, limits = e.spareRunner(), &e.quiet
 		defer e.spare.Put(in)
-	} else if command.Whole(tx).Timing() == command.Long {
+	} else if tx.Timing() == command.Long {
 		in = &e.long
 	}
 	in.one.Lock()

@@ -22,13 +22,13 @@ const loadTime = 500 * time.Millisecond
 // functions is one command on functions.
 type functions struct {
 	*Engine
-	tx      command.WholeTx
+	tx      command.Tx
 	loaded  catalog
 	compile compileFunc
 }
 
 func (e *Engine) answerFunctions(tx command.Tx, call *command.Call, compile compileFunc) command.Reply {
-	f := functions{Engine: e, tx: command.Whole(tx), compile: compile}
+	f := functions{Engine: e, tx: tx, compile: compile}
 	f.tx.HoldSnapshot()
 	var err error
 	if f.loaded, err = e.readCatalog(tx); err != nil {

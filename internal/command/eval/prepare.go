@@ -165,10 +165,10 @@ func (p *prepared) compiled(tx command.Tx, c code) (*compiled, error) {
 		return r.script, r.err
 	}
 	steps := 1
-	if len(c.source) > shortScriptBytes && command.Whole(tx).Timing() == command.Short {
+	if len(c.source) > shortScriptBytes && tx.Timing() == command.Short {
 		steps = math.MaxInt32 / 2 // a node takes the command back, and runs it as a long one
 	}
-	interrupted := command.Whole(tx).Spend(steps)
+	interrupted := tx.Spend(steps)
 	if interrupted {
 		return nil, errCompilerBusy
 	}

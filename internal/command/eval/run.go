@@ -32,7 +32,7 @@ type run struct {
 	job
 	meter  sandbox.Meter
 	limits *Limits
-	tx     command.WholeTx
+	tx     command.Tx
 	claim  *headroom.Claim
 	wrote  bool // the script has called a command that writes
 	caller command.Caller

@@ -16,7 +16,6 @@ import (
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/eval/internal/sandbox"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/data/txenv"
 )
 
 const (
@@ -151,7 +150,7 @@ func (e *Engine) load(tx command.Tx, source string, compile compileFunc) command
 		if err != nil {
 			return err
 		}
-		leader := txenv.Of(tx).Leader
+		leader := tx.Env().Leader
 		if leader == nil || len(source) > maxLockScriptBytes {
 			return q.add(tx, s.sha, source)
 		}
@@ -172,7 +171,7 @@ func applied(tx command.Tx, reply command.Reply, change func() error) command.Re
 
 // exists answers for one moment, because another client may change the scripts meanwhile.
 func (e *Engine) exists(tx command.Tx, shas [][]byte) command.Reply {
-	command.Whole(tx).HoldSnapshot()
+	tx.HoldSnapshot()
 	packed, err := e.packedScripts(tx)
 	if err != nil {
 		return command.Err("ERR " + err.Error())

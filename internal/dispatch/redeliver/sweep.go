@@ -44,7 +44,7 @@ type Sweeper struct {
 
 // Store is the node's own data.
 type Store interface {
-	command.Walker
+	command.Tx
 	Get(key []byte) (value []byte, meta command.Meta, ok bool, err error)
 }
 
