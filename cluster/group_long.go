@@ -66,5 +66,3 @@ func (g *Group) AwaitLong(ctx context.Context, id uint64) bool {
 	s := g.instance()
 	return s == nil || s.proposer.AwaitLong(ctx, id)
 }
-
-var _ propose.WholeEngine = awakeStore{}

@@ -4,7 +4,6 @@ package propose
 
 import (
 	"fmt"
-	"time"
 	"unsafe"
 
 	"github.com/hashicorp/raft"
@@ -50,20 +49,8 @@ func encode(b *engine.Batch, e *entry, term uint64, now int64) ([]byte, error) {
 	return append([]byte(nil), b.Bytes()...), nil
 }
 
-// extender is a Raft that takes entries with an extension, as raft.Raft does.
-type extender interface {
-	ApplyLog(log raft.Log, timeout time.Duration) raft.ApplyFuture
-}
-
 // apply gives an entry to raft. It blocks while raft's main thread is busy, and returns when raft
 // shuts down.
 func (p *Proposer) apply(data, notes []byte) raft.ApplyFuture {
-	if len(notes) == 0 {
-		return p.raft.Apply(data, 0)
-	}
-	r, ok := p.raft.(extender)
-	if !ok {
-		panic("propose: an entry has notes, and this Raft has no method ApplyLog")
-	}
-	return r.ApplyLog(raft.Log{Data: data, Extensions: notes}, 0)
+	return p.raft.ApplyLog(raft.Log{Data: data, Extensions: notes}, 0)
 }

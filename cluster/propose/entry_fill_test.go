@@ -18,8 +18,8 @@ const roundTime = time.Millisecond
 // distantRaft answers each entry after roundTime.
 type distantRaft struct{ *fakeRaft }
 
-func (r distantRaft) Apply(data []byte, timeout time.Duration) raft.ApplyFuture {
-	return distantFuture{r.fakeRaft.Apply(data, timeout), time.Now().Add(roundTime)}
+func (r distantRaft) ApplyLog(log raft.Log, timeout time.Duration) raft.ApplyFuture {
+	return distantFuture{r.fakeRaft.ApplyLog(log, timeout), time.Now().Add(roundTime)}
 }
 
 type distantFuture struct {

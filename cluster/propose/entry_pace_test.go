@@ -16,13 +16,13 @@ import (
 // pacedRaft takes long to store large entries.
 type pacedRaft struct{ *fakeRaft }
 
-func (r pacedRaft) Apply(data []byte, timeout time.Duration) raft.ApplyFuture {
-	if len(data) > 5000 {
+func (r pacedRaft) ApplyLog(log raft.Log, timeout time.Duration) raft.ApplyFuture {
+	if len(log.Data) > 5000 {
 		time.Sleep(200 * time.Millisecond)
 	} else {
 		time.Sleep(2 * time.Millisecond)
 	}
-	return r.fakeRaft.Apply(data, timeout)
+	return r.fakeRaft.ApplyLog(log, timeout)
 }
 
 // TestFewSmallWritesMeetALargeOne: two clients write large values without a break, and others write

@@ -13,7 +13,6 @@ package propose
 import (
 	"bytes"
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -31,8 +30,6 @@ const sweepStep = 1_000
 func (p *Proposer) SweepExpired(ctx context.Context, pause time.Duration) {
 	var others sync.WaitGroup
 	defer others.Wait()
-	_, err := p.store.ExpiredTimers(0, 1) // this only asks whether the engine lists timers separately
-	timersApart := !errors.Is(err, errors.ErrUnsupported)
 	others.Go(func() { p.sweepLeases(ctx, pause) })
 	others.Go(func() { p.sweepFlushed(ctx, pause) })
 	var cursor uint64
@@ -40,10 +37,8 @@ func (p *Proposer) SweepExpired(ctx context.Context, pause time.Duration) {
 		for more := true; more && p.leads(); {
 			var found [][]byte
 			found, cursor = p.findExpired(cursor)
-			found = p.withoutHeld(found) // a long command has locked these
-			if timersApart {             // sweepLeases has the timers
-				found = slices.DeleteFunc(found, keyspace.IsTimer)
-			}
+			found = p.withoutHeld(found)                       // a long command has locked these
+			found = slices.DeleteFunc(found, keyspace.IsTimer) // sweepLeases has the timers
 			if len(found) == 0 {
 				break
 			}
@@ -56,7 +51,8 @@ func (p *Proposer) SweepExpired(ctx context.Context, pause time.Duration) {
 }
 
 // findExpired returns some expired keys. An engine that has its keys in order knows which they are.
-// In any other, findExpired looks at the keys that follow a cursor, and returns the next cursor.
+// While it sorts them, findExpired looks at the keys that follow a cursor, and returns the next
+// cursor.
 func (p *Proposer) findExpired(cursor uint64) (found [][]byte, next uint64) {
 	now := p.store.Now()
 	if found, err := p.store.ExpiredKeys(now, sweepStep+p.countHeld()); err == nil {

@@ -14,7 +14,6 @@ package propose
 
 import (
 	"context"
-	"errors"
 	"math"
 	"sync"
 	"time"
@@ -44,7 +43,7 @@ func (p *Proposer) sweepLeases(ctx context.Context, pause time.Duration) {
 // sweepLeasesOnce proposes a tick if one is due, and handles one step of expired timers. It reports
 // whether the next step should follow at once.
 func (p *Proposer) sweepLeasesOnce(ctx context.Context, ticks *tickDelays) (more bool) {
-	clockRuns := p.mayHaveTimers() && p.leads()
+	clockRuns := p.hasTimers() && p.leads()
 	if !clockRuns {
 		ticks.due = time.Now()
 		return false
@@ -81,14 +80,9 @@ func (p *Proposer) endLeases(ctx context.Context, timers [][]byte, ticks *tickDe
 	return p.deleteExpired(ctx, timers, before)
 }
 
-// mayHaveTimers reports whether the lease clock must run. With an engine that does not keep timers
-// apart, it runs from the first lease on, and the sweep of all keys ends the leases.
-func (p *Proposer) mayHaveTimers() bool {
-	timers, err := p.store.ExpiredTimers(math.MaxInt64, 1)
-	if errors.Is(err, errors.ErrUnsupported) {
-		_, begun := p.store.Lookup(keyspace.LeaseClock)
-		return begun
-	}
+// hasTimers reports whether the lease clock must run.
+func (p *Proposer) hasTimers() bool {
+	timers, _ := p.store.ExpiredTimers(math.MaxInt64, 1) // after an error there are none
 	return len(timers) > 0
 }
 

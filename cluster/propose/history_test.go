@@ -33,7 +33,7 @@ func TestWatchNoticesEveryWrite(t *testing.T) {
 		var batch engine.Batch
 		data, err := encode(&batch, &entry{effects: []effect{{key: "other", value: []byte("v")}}}, 1, 0)
 		must(t, err)
-		must(t, p.raft.Apply(data, 0).Error())
+		must(t, p.apply(data, nil).Error())
 		p.SetTerm(1)
 	}
 

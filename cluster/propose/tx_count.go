@@ -113,7 +113,7 @@ func (tx *Tx) has(key []byte) bool {
 	return has(tx.store)(key)
 }
 
-func keysByDatabase(store WholeEngine) (keys [keyspace.Databases]int) {
+func keysByDatabase(store Engine) (keys [keyspace.Databases]int) {
 	for db, n := range store.KeyCounts().Databases {
 		keys[db] = n.Keys
 	}

@@ -37,7 +37,7 @@ const (
 // dryRun wraps the engine, so that a read notes a miss instead of waiting for the disk. It hides
 // the methods by which a transaction reports damage, or asks for a feature level.
 type dryRun struct {
-	pagedEngine
+	Engine
 	plan txenv.DryRun
 	// work is how long the finished rounds have evaluated.
 	work time.Duration
@@ -66,18 +66,14 @@ type dryRun struct {
 }
 
 // prefetch does the dry run of a plan, in as many rounds as its limits allow.
-func prefetch(ctx context.Context, store WholeEngine, plan txenv.DryRun) {
-	paged, ok := store.(pagedEngine)
-	if !ok {
-		return
-	}
+func prefetch(ctx context.Context, store Engine, plan txenv.DryRun) {
 	limit := dryRunTime
 	if !plan.Deadline.IsZero() {
 		limit = min(limit, time.Until(plan.Deadline)*3/4)
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	r := &dryRun{pagedEngine: paged, plan: plan, loaded: map[string]bool{}}
+	r := &dryRun{Engine: store, plan: plan, loaded: map[string]bool{}}
 	now := store.Now()
 	r.tx = Tx{store: r, overlay: newOverlay(0), entry: &r.entry, counters: &r.counters, now: now, latest: now, maxValue: dryRunValueBytes}
 	r.tx.env = txenv.Env{Claim: &r.tx.claim, Values: &r.tx, Disk: (*writeDisk)(&r.tx), InDryRun: true}
@@ -216,7 +212,7 @@ func (r *dryRun) Read(key []byte, maxBytes int) ([]byte, engine.Item, error) {
 
 // ReadCached returns ErrNotFound for all that cannot be read now.
 func (r *dryRun) ReadCached(key []byte, maxBytes int) ([]byte, engine.Item, error) {
-	value, it, err := r.pagedEngine.ReadCached(key, maxBytes)
+	value, it, err := r.Engine.ReadCached(key, maxBytes)
 	by, replaced := r.replaced[string(key)]
 	replacedEarlier := replaced && by < r.op
 	cachedString := err == nil && it.Kind == keyspace.String
@@ -254,7 +250,7 @@ const sweeps = 4
 
 // prefetchSweep does a dry run of n operations of the leader's own, if the store is cold.
 func (p *Proposer) prefetchSweep(ctx context.Context, n int, eval func(tx *Tx, i int)) {
-	if !isCold(p.store) {
+	if !p.store.Cold() {
 		return
 	}
 	prefetch(ctx, p.store, txenv.DryRun{N: n, Running: make(chan struct{}, 1), Waiting: p.sweepsWaiting, Run: func(tx any, i int) {

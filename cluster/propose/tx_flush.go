@@ -141,7 +141,7 @@ func (s *stalePass) step(ctx context.Context, p *Proposer) (more bool) {
 }
 
 // findStale advances the cursor until it has the keys for one step, or the pass is at its end.
-func (s *stalePass) findStale(store WholeEngine) (keys [][]byte, size int) {
+func (s *stalePass) findStale(store Engine) (keys [][]byte, size int) {
 	for {
 		s.cursor = store.ScanKeys(s.cursor, staleStep/8, func(key []byte, it engine.Item) {
 			if it.ExpireAt == engine.Flushed {

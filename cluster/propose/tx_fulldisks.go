@@ -129,12 +129,7 @@ func codeIn(e *entry) (n int) {
 	return n
 }
 
-func (tx *Tx) reserveUse() engine.ReserveUse {
-	if store, ok := tx.engine().(interface{ ReserveUse() engine.ReserveUse }); ok {
-		return store.ReserveUse()
-	}
-	return engine.ReserveAmple
-}
+func (tx *Tx) reserveUse() engine.ReserveUse { return tx.engine().ReserveUse() }
 
 func (l *leading) AsRenewal(write func()) { l.disks.asRenewal(write) }
 

@@ -30,7 +30,7 @@ const (
 
 // garbage adds up what the leader is about to delete by itself, until that is a backlog.
 type garbage struct {
-	store WholeEngine
+	store Engine
 	// bytes and trees count down. The garbage is a backlog when either reaches zero.
 	bytes int64
 	trees int

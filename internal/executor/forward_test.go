@@ -90,8 +90,9 @@ func (f rigFuture) Error() error  { return f.err }
 func (f rigFuture) Index() uint64 { return f.index }
 func (f rigFuture) Response() any { return f.response }
 
-// Apply implements propose.Raft.
-func (r *rig) Apply(data []byte, _ time.Duration) raft.ApplyFuture {
+// ApplyLog implements propose.Raft.
+func (r *rig) ApplyLog(log raft.Log, _ time.Duration) raft.ApplyFuture {
+	data := log.Data
 	time.Sleep(time.Millisecond)
 	if term, _ := engine.BatchTerm(data); term != r.term {
 		return rigFuture{response: fsm.ErrStaleTerm}

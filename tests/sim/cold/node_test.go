@@ -235,7 +235,9 @@ func (n *node) Apply(data []byte, _ time.Duration) raft.ApplyFuture {
 }
 
 func (n *node) ApplyLog(log raft.Log, _ time.Duration) raft.ApplyFuture {
-	fmt.Fprintf(&n.shown, "notes %q\n", log.Extensions)
+	if len(log.Extensions) > 0 {
+		fmt.Fprintf(&n.shown, "notes %q\n", log.Extensions)
+	}
 	return n.Apply(log.Data, 0)
 }
 
