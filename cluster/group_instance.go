@@ -20,7 +20,6 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/votes"
 	"github.com/raftcask/raftcask/cluster/propose"
 	"github.com/raftcask/raftcask/fsm"
-	"github.com/raftcask/raftcask/internal/sys/leaderchange"
 )
 
 // maxQueueBytes limits the writes that wait for the proposer.
@@ -104,7 +103,7 @@ func (g *Group) newInstance() (*raftInstance, error) {
 	notify := make(chan bool, notifyBuffer)
 	s.transport = saferaft.NewTransport(saferaft.NewStream(g.cfg.StreamLayer(), g.nodeID, g.addrs), g.addrs, g.watch, g.timeouts, log, &g.counters.Sent, replicas{g}, g.logs)
 	s.transport.CountVote, s.transport.GiveVote, s.transport.DamagedSnapshot = s.countVote, g.watermarks.mayVoteFor, g.damage.suspectSnapshot
-	s.transport.SendSnapshot, s.transport.LeaderChanges = s.sendSnapshot, leaderchange.Of(g)
+	s.transport.SendSnapshot, s.transport.LeaderChanges = s.sendSnapshot, &g.LeaderChanges
 	var r *raft.Raft
 	err := saferaft.WithoutPanic(func() (err error) { // raft panics if it cannot read a log entry
 		r, err = raft.NewRaft(raftConfig(g.nodeID, g.cfg.Timing.Heartbeat, notify, saferaft.NewLeaseLogger(log, g.timeouts)), &haltingFSM{FSM: machine, instance: s}, raftLog{g.logs, s}, raftVotes{g.stable, s}, raftSnapshots{s.snapshots, s}, s.transport)

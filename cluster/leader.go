@@ -11,7 +11,6 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/fsm"
-	"github.com/raftcask/raftcask/internal/sys/leaderchange"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -182,7 +181,7 @@ func (s *raftInstance) transfer(ctx context.Context, id string) error {
 		answer <- s.transport.TimeoutNow(raft.ServerID(to), raft.ServerAddress(to), &raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{})
 	}()
 	for {
-		changed := leaderchange.Of(g).Next()
+		changed := g.LeaderChanges.Next()
 		if replaced() {
 			return nil
 		}

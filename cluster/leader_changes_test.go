@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
-	"github.com/raftcask/raftcask/internal/sys/leaderchange"
 )
 
 func TestWaitersLearnOfEachChangeOfTheLeader(t *testing.T) {
@@ -17,7 +16,7 @@ func TestWaitersLearnOfEachChangeOfTheLeader(t *testing.T) {
 		nodes := []*testNode{old, a, b}
 		seen := make([]atomic.Value, len(nodes))
 		for i, n := range nodes {
-			go leaderchange.Of(n.group).Await(t.Context(), func() bool {
+			go n.group.LeaderChanges.Await(t.Context(), func() bool {
 				id, _, _, _ := n.group.Leader()
 				seen[i].Store(id)
 				return false

@@ -14,7 +14,6 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
 	"github.com/raftcask/raftcask/internal/data/downgrade"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/sys/leaderchange"
 )
 
 // AdminOp is an operation on the membership.
@@ -294,7 +293,7 @@ func (m *membership) handTo(ctx context.Context, s *raftInstance, id string) err
 	} else if err != nil {
 		return fmt.Errorf("%w: leadership was not handed to %s: %w; %s is still the leader", ErrNotApplied, datadir.NameOf(id), err, datadir.NameOf(m.self))
 	}
-	leaderchange.Of(m.group).Await(limit, func() bool {
+	m.group.LeaderChanges.Await(limit, func() bool {
 		leader, _, _, known := m.group.Leader()
 		return known && leader != m.self
 	})

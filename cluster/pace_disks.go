@@ -2,8 +2,6 @@ package cluster
 
 import (
 	"time"
-
-	"github.com/raftcask/raftcask/internal/sys/flow"
 )
 
 // Commits count as slow for slowMemory after their syncs have usually taken slowSync. The times of
@@ -16,18 +14,15 @@ const (
 	slowMemory = 30 * time.Second
 )
 
-// disksHolder keeps the name of the embedded field unexported.
-type disksHolder = flow.DisksHolder //nolint:unused // flow.DisksOf uses it
-
 // followDisks tells the windows of this node how long the syncs of a commit take.
 func (g *Group) followDisks(v speeds, leader string) {
 	usual := v.usualSync(leader)
 	if usual >= slowSync {
 		g.pace.slowAt.Store(new(time.Now()))
 	}
-	flow.DisksOf(g).SetSync(usual)
+	g.Disks.SetSync(usual)
 	if s := g.instance(); s != nil {
-		flow.DisksOf(s.proposer).SetSync(usual)
+		s.proposer.Disks.SetSync(usual)
 	}
 }
 

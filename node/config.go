@@ -90,7 +90,7 @@ func (c *Config) check(o *settings.Options) error {
 		return fmt.Errorf("a node without a secret listens only on loopback, not on %s: give all nodes the output of \"raftcask secret\" in Config.Secret", o.Gossip.Bind)
 	case len(c.Client.Addrs) > 0 || c.Client.Dialer != nil:
 		return errors.New("the client in Config.Client reaches only this node: leave out Addrs and Dialer, or use client.New")
-	case (o.ClientTLS.Cert == "") != (c.Client.TLS == nil) && !server.OptionalOf(&o.Config).TLS:
+	case (o.ClientTLS.Cert == "") != (c.Client.TLS == nil) && !o.Optional.TLS:
 		return errors.New("the setting tls-cert and Config.Client.TLS belong together: client.LoadTLS makes the latter")
 	}
 	return nil

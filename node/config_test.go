@@ -4,8 +4,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-
-	"github.com/raftcask/raftcask/internal/server"
 )
 
 func TestQueuesCanBeProtectedBySettingsOrByAFile(t *testing.T) {
@@ -19,7 +17,7 @@ func TestQueuesCanBeProtectedBySettingsOrByAFile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := server.RedeliverOf(&o.Config).String(); got != "celery*,queue:*" {
+		if got := o.Redeliver.String(); got != "celery*,queue:*" {
 			t.Errorf("%v gives %q", given, got)
 		}
 	}

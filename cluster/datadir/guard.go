@@ -28,18 +28,15 @@ const storeLock = "LOCK"
 // A volume that is mounted between the check and the change goes unnoticed.
 type Guard struct {
 	vfs.FS
-	dirsHolder
+	vfs.DirOpener
 	dir      string
 	locks    atomic.Pointer[map[string][]byte] // the line in each lock file that could be read
 	replaced atomic.Bool
 }
 
-// dirsHolder keeps the name of the embedded field unexported.
-type dirsHolder = vfs.DirsHolder
-
 // NewGuard guards a directory that the caller has just locked.
 func NewGuard(fs vfs.FS, dir string) *Guard {
-	g := &Guard{FS: fs, dirsHolder: vfs.HoldDirs(fs), dir: dir}
+	g := &Guard{FS: fs, DirOpener: vfs.DirsOf(fs), dir: dir}
 	g.locks.Store(&map[string][]byte{})
 	g.watch(filepath.Join(dir, dirLock))
 	return g

@@ -78,7 +78,7 @@ func joinsPass(e *entry, r *request) bool {
 // leavesRenewalsTimeLocked reports whether a renewal would be in time behind one more full entry.
 // It would not if the links or disks are busy already.
 func (p *Proposer) leavesRenewalsTimeLocked() bool {
-	return p.flightBytesLocked() < p.window.BytesIn(flow.DisksOf(p).Sync()*9/4)
+	return p.flightBytesLocked() < p.window.BytesIn(p.Disks.Sync()*9/4)
 }
 
 // ordinaryEntriesLocked counts the entries in flight, except the passes beside bulk writes.

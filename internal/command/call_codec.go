@@ -54,13 +54,13 @@ func AppendCalls(dst []byte, calls []Call) []byte {
 	for i := range calls {
 		if t := calls[i].ticket; t != nil {
 			dst = appendTicket(binary.AppendUvarint(dst, uint64(len(calls[i].Args)+1)), t)
-		} else if pop := calls[i].pop(); pop != nil {
+		} else if pop := calls[i].Pop; pop != nil {
 			dst = appendBytes(binary.AppendUvarint(dst, uint64(len(calls[i].Args)+1)), pop.Append([]byte{popTag}))
 		} else {
 			dst = binary.AppendUvarint(dst, uint64(len(calls[i].Args)))
 		}
 		name := calls[i].sentName()
-		if pop := calls[i].pop(); pop != nil && calls[i].IsOnce() {
+		if pop := calls[i].Pop; pop != nil && calls[i].IsOnce() {
 			name = nameWithPop(name, pop)
 		}
 		dst = appendBytes(dst, name)
@@ -108,7 +108,7 @@ func ParseCalls(b []byte, maxBytes int) ([]Call, error) {
 			return nil, fmt.Errorf("parse calls: %w", err)
 		}
 		calls = append(calls, call.Once(ticket))
-		delivery.Attach(&calls[len(calls)-1], pop)
+		calls[len(calls)-1].Pop = pop
 	}
 	if err := d.end(); err != nil {
 		return nil, fmt.Errorf("parse calls: %w", err)

@@ -40,6 +40,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/raftcask/raftcask/internal/data/delivery"
 	"github.com/raftcask/raftcask/internal/data/receipt"
 	"github.com/raftcask/raftcask/internal/sys/headroom"
 )
@@ -171,10 +172,11 @@ type Call struct {
 	Spec *Spec
 	Args [][]byte
 	DB   int // the database, from 0 to 15
+	// Pop is nil unless the elements that the call pops must be kept (list_delivery.go).
+	Pop *delivery.Pop
 
 	ticket *receipt.Ticket // see Once
 	writer uint64          // see WrittenBy
-	popHolder
 }
 
 // manyArgs is the number of arguments that take about as long as a lookup or two.
@@ -207,7 +209,7 @@ func (c *Call) Run(tx Tx, scripts Interpreter) (reply Reply) {
 		noteRead(tx)
 	}
 	inner := tx // what the command sees
-	if pop := c.pop(); pop != nil && c.writer == 0 {
+	if pop := c.Pop; pop != nil && c.writer == 0 {
 		inner = beginDelivery(tx, pop)
 	}
 	switch {
@@ -226,7 +228,7 @@ func (c *Call) Run(tx Tx, scripts Interpreter) (reply Reply) {
 		return *errReserved()
 	case c.DB != 0 && !c.Spec.Script:
 		inner = c.enterDatabase(inner)
-	case c.Spec.Script && scripts != nil && c.pop() != nil:
+	case c.Spec.Script && scripts != nil && c.Pop != nil:
 		return c.runPoll(tx, scripts)
 	case c.Spec.Script && scripts != nil:
 		return scripts.Run(inner, c)

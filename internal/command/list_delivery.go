@@ -17,13 +17,7 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/headroom"
 )
 
-// popHolder keeps the name of the embedded field unexported.
-type popHolder = delivery.Holder
-
-// pop returns nil unless the call's elements must be kept.
-func (c *Call) pop() *delivery.Pop { return delivery.Of(c.popHolder) }
-
-// delivering is the Tx of such a call.
+// delivering is the Tx of a call that has a Pop.
 type delivering struct {
 	Tx
 	pop *delivery.Pop
@@ -149,7 +143,7 @@ func (c *Call) keepPolled(tx Tx, before int, reply Reply) Reply {
 		return *refuse("%s", refusal.NoSpace.Text("the job stays scheduled"))
 	}
 	record := delivery.Record{List: job.Queue, Right: true, Elements: [][]byte{reply.data}}
-	writeKind(tx, c.pop().ID.Key(), record.Encode(), 0, keyspace.String)
+	writeKind(tx, c.Pop.ID.Key(), record.Encode(), 0, keyspace.String)
 	return reply
 }
 

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/internal/command"
-	"github.com/raftcask/raftcask/internal/data/delivery"
 	"github.com/raftcask/raftcask/internal/data/downgrade"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/receipt"
@@ -48,7 +47,7 @@ func (c *Client) protectOnce(call *command.Call, ticket *receipt.Ticket) *comman
 		return new(command.NoLeader())
 	}
 	if protects {
-		delivery.Attach(call, pop)
+		call.Pop = pop
 	}
 	return nil
 }

@@ -146,7 +146,7 @@ func (c *Config) ownNames() (names []ownName) {
 	add("--resp-addr", c.Resp.Bind, true)
 	add("--plain-addr", c.ClientTLS.PlainAddr, true)
 	add("--etcd-addr", c.Etcd.Bind, true)
-	add("--sentinel-addr", c.sentinel.Bind, true)
+	add("--sentinel-addr", c.Sentinel.Bind, true)
 	add("--http-addr", c.HTTP.Bind, true)
 	add("--peer-addr", c.Peer.Bind, true)
 	add("--gossip-addr", c.Gossip.Bind, true)

@@ -13,10 +13,6 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/logging"
 )
 
-// RedeliverOf returns the patterns of --redeliver. The field is not exported, because a released
-// package has an alias of Config.
-func RedeliverOf(c *Config) *redeliver.Patterns { return &c.redeliver }
-
 // AtMostOnceOf returns the patterns of --at-most-once.
 func AtMostOnceOf(c *Config) *redeliver.Patterns { return &c.atMostOnce }
 
@@ -32,7 +28,7 @@ type redelivery struct {
 func (s *Server) openRedelivery(peek func(command.Call) command.Reply, try redeliver.Runner) {
 	log := logging.Limit(s.log)
 	s.redelivery.tracker = redeliver.New(redeliver.Config{
-		Patterns: s.cfg.redeliver, AtMostOnce: s.cfg.atMostOnce, Try: try, Peek: peek, Log: log,
+		Patterns: s.cfg.Redeliver, AtMostOnce: s.cfg.atMostOnce, Try: try, Peek: peek, Log: log,
 		Level: func() int { return s.node.Load().Group().Level() },
 	})
 	reached := false

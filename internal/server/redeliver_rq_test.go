@@ -21,7 +21,7 @@ func rqEnqueue(id string) []string {
 // withRQ runs a test twice. The second time, the nodes work as they do beside release 0.11.
 func withRQ(t *testing.T, test func(r *rack)) {
 	t.Parallel()
-	protect := func(cfg *Config) { cfg.redeliver, _ = redeliver.ParsePatterns("rq:queue:*") }
+	protect := func(cfg *Config) { cfg.Redeliver, _ = redeliver.ParsePatterns("rq:queue:*") }
 	t.Run("upgraded", func(t *testing.T) {
 		withRack(t, 3, protect, func(r *rack) {
 			time.Sleep(3 * time.Second) // the nodes learn each other's releases

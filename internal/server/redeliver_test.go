@@ -20,7 +20,7 @@ const jobsAreBack = 10 * time.Second
 
 func protectQueues(cfg *Config) {
 	forBulk(cfg)
-	cfg.redeliver, _ = redeliver.ParsePatterns("queue:*")
+	cfg.Redeliver, _ = redeliver.ParsePatterns("queue:*")
 	cfg.atMostOnce, _ = redeliver.ParsePatterns("semaphore,unprotected")
 }
 

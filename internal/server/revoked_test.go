@@ -36,7 +36,7 @@ func revokeClient(h hardening, optional transition.Optional) {
 		return secure
 	}
 	revoked, other := with(lost), with(kept)
-	h.restart(func(cfg *Config) { cfg.ClientTLS.CA, cfg.optional = ca.Cert, optional }, h.machines...)
+	h.restart(func(cfg *Config) { cfg.ClientTLS.CA, cfg.Optional = ca.Cert, optional }, h.machines...)
 	h.wantServed("a client before its revocation", revoked, allPorts)
 
 	const request = "GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n"

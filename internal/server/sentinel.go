@@ -24,7 +24,7 @@ func (c Sentinel) name() string { return cmp.Or(c.Name, DefaultSentinelName) }
 
 // listenSentinel opens the Sentinel port, if the node has one. Package resp serves it.
 func (s *Server) listenSentinel(ctx context.Context) error {
-	addr := s.cfg.sentinel.Bind
+	addr := s.cfg.Sentinel.Bind
 	if addr == "" {
 		return nil
 	}
@@ -43,13 +43,9 @@ func (s *Server) advertiseSentinel() (err error) {
 	if s.sentinel == nil {
 		return nil
 	}
-	s.advertised.sentinel, err = s.cfg.sentinel.advertised(s.sentinel.Addr(), func() (string, error) {
+	s.advertised.sentinel, err = s.cfg.Sentinel.advertised(s.sentinel.Addr(), func() (string, error) {
 		host, _, err := net.SplitHostPort(s.advertised.resp)
 		return host, err
 	})
 	return err
 }
-
-// SentinelOf returns the settings of the Sentinel port. The field is not exported, because a
-// released package has an alias of Config.
-func SentinelOf(c *Config) *Sentinel { return &c.sentinel }

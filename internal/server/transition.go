@@ -8,21 +8,16 @@ import (
 	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/server/admin/topology"
 	"github.com/raftcask/raftcask/internal/sys/network"
-	"github.com/raftcask/raftcask/internal/sys/transition"
 	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
 
-// OptionalOf returns the settings that make TLS or client certificates optional. The field is not
-// exported, because a released package has an alias of Config.
-func OptionalOf(c *Config) *transition.Optional { return &c.optional }
-
 // needsCertificates reports whether the ports refuse clients without a certificate.
-func (c *Config) needsCertificates() bool { return c.ClientTLS.CA != "" && !c.optional.Certificate }
+func (c *Config) needsCertificates() bool { return c.ClientTLS.CA != "" && !c.Optional.Certificate }
 
 // portTLS returns the TLS of the ports for Redis, Sentinel and etcd, or nil.
 func (s *Server) portTLS() *tls.Config {
 	secure := s.clientTLS.config(s.cpu.Pace)
-	if s.cfg.optional.Certificate {
+	if s.cfg.Optional.Certificate {
 		return certificateOptional(secure)
 	}
 	return secure
@@ -38,7 +33,7 @@ func (s *Server) httpNetwork() network.Network {
 func (s *Server) ownPorts() topology.Ports {
 	hasTLS := s.clientTLS != nil
 	return topology.Ports{
-		RefusesTLS: !hasTLS, RefusesPlain: hasTLS && !s.cfg.optional.TLS,
+		RefusesTLS: !hasTLS, RefusesPlain: hasTLS && !s.cfg.Optional.TLS,
 		PlainAddr: advertisedPlain(s.cfg.ClientTLS.PlainAddr, s.advertised.resp), SentinelAddr: s.advertised.sentinel,
 	}
 }
@@ -62,10 +57,10 @@ func advertisedPlain(list, resp string) string {
 // lackingClients lists the clients that the end of a change of security would lock out. Once the
 // cluster has further users, its operator is probably about to give default a password.
 func (s *Server) lackingClients(users *acl.Users) (lists []vitals.Lacking) {
-	if s.cfg.optional.TLS {
+	if s.cfg.Optional.TLS {
 		lists = append(lists, s.transition.Lacking(vitals.LacksTLS))
 	}
-	if s.cfg.optional.Certificate {
+	if s.cfg.Optional.Certificate {
 		lists = append(lists, s.transition.Lacking(vitals.LacksCertificate))
 	}
 	if users.Find(acl.Default).Open() && len(users.Names()) > 1 {

@@ -38,7 +38,7 @@ func withHardening(t *testing.T, test func(h hardening)) {
 
 func openAllPorts(cfg *Config) {
 	host := hostOf(cfg.Resp.Bind)
-	cfg.sentinel.Bind, cfg.Etcd.Bind, cfg.HTTPAPI = host+":26379", host+":2379", "open"
+	cfg.Sentinel.Bind, cfg.Etcd.Bind, cfg.HTTPAPI = host+":26379", host+":2379", "open"
 }
 
 // restart gives the nodes a certificate and further settings, one node at a time.
@@ -151,7 +151,7 @@ func (h hardening) doctorSays(want bool, texts ...string) {
 }
 
 func makeOptional(what transition.Optional) func(*Config) {
-	return func(cfg *Config) { cfg.optional = what }
+	return func(cfg *Config) { cfg.Optional = what }
 }
 
 func TestClientsWithAndWithoutTLSAreServedWhileItIsAdded(t *testing.T) {
@@ -203,7 +203,7 @@ func TestOptionalTLSAndCertificatesWeakenNoLogin(t *testing.T) {
 		}
 		optional := func(insecure bool) func(*Config) {
 			return func(cfg *Config) {
-				cfg.ClientTLS.CA, cfg.optional = authority.Cert, transition.Optional{TLS: true, Certificate: true}
+				cfg.ClientTLS.CA, cfg.Optional = authority.Cert, transition.Optional{TLS: true, Certificate: true}
 				cfg.Access, cfg.HTTPAPI = Access{Secret: secret, AlsoOpen: insecure}, "open"
 			}
 		}
@@ -288,7 +288,7 @@ func TestSilentConnectionsHaveTheirUsualLimitsWhileTLSIsOptional(t *testing.T) {
 	t.Parallel()
 	withHardening(t, func(h hardening) {
 		m := h.machines[0]
-		h.restart(func(cfg *Config) { cfg.optional.TLS, cfg.MaxClients = true, 2000 }, m)
+		h.restart(func(cfg *Config) { cfg.Optional.TLS, cfg.MaxClients = true, 2000 }, m)
 		wantClosedAfter := func(limit time.Duration, ports ...int) {
 			for _, port := range ports {
 				began := time.Now()

@@ -5,7 +5,7 @@
 //	GET /readyz    200 "ok", or 503 and the reason: do not rely on this node now
 //	GET /metrics   the metrics of the Gatherer, for Prometheus
 //	GET /debug/pprof/{kind}   whatever Config.Profiles answers
-//	/v1/…, /ui/…   whatever Config.Door answers
+//	/v1/…, /ui/…   whatever Config.Routes answers
 //
 // This package is a part of the server, and is not meant for applications. They use the packages
 // client, bitcask and node.
@@ -52,7 +52,7 @@ const (
 	closeGrace = 5 * time.Second
 )
 
-// Config configures a Server. All fields except Network, TLS, Profiles, Door and Unavailable are
+// Config configures a Server. All fields except Network, TLS, Profiles, Routes and Unavailable are
 // required.
 type Config struct {
 	// Addr is where to listen, host:port; port 0 picks a free one.
@@ -69,8 +69,8 @@ type Config struct {
 	Gatherer prometheus.Gatherer
 	// Profiles answers /debug/pprof/{kind}. It must check the client's rights itself.
 	Profiles nethttp.HandlerFunc
-	// Door answers the paths that it has routes for. It limits its own connections.
-	Door *web.Door
+	// Routes answers the paths that it has routes for. It limits its own connections.
+	Routes *web.Router
 	// Unavailable answers all other paths with 503 instead of 404, which a client of Consul's API
 	// takes for a key that does not exist.
 	Unavailable bool
@@ -117,10 +117,10 @@ func New(cfg Config) (*Server, error) {
 			ErrorLog:          newErrorLog(cfg.Logger),
 		},
 	}
-	if cfg.Door != nil {
-		s.mount(cfg.Door, limited)
+	if cfg.Routes != nil {
+		s.mount(cfg.Routes, limited)
 	}
-	mux.HandleFunc("GET /{$}", index(cfg.Door))
+	mux.HandleFunc("GET /{$}", index(cfg.Routes))
 	mux.HandleFunc("GET /livez", probe(cfg.Live, cfg.Trusted))
 	mux.HandleFunc("GET /readyz", probe(cfg.Ready, cfg.Trusted))
 	mux.Handle("GET /metrics", trustedOnly(cfg.Trusted, metricsHandler(cfg.Gatherer, cfg.Logger)))

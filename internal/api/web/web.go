@@ -75,9 +75,6 @@ type Router struct {
 	close   context.CancelFunc
 }
 
-// Door is the name under which release 0.3 showed Router, in a field of internal/api/http.Config.
-type Door = Router
-
 // route has either a handler that needs a login, or a public one.
 type route struct {
 	prefix string

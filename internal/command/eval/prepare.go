@@ -21,14 +21,6 @@ const (
 
 var errCompilerBusy = errors.New("too many scripts wait to be compiled; try again")
 
-// Prepare compiles the scripts that calls contain, so that Run finds them in the cache. It does
-// nothing if e is nil.
-//
-// Deprecated: Use Compile, which also serves scripts that are wrong or have left the cache.
-func (e *Engine) Prepare(calls []command.Call) {
-	e.Compile(context.Background(), nil, calls)
-}
-
 // Compile compiles the scripts that calls need, including those in transactions, and returns the
 // interpreter for these calls. That interpreter compiles no long script, so others need not wait
 // for it. view returns the data in which Compile looks for loaded scripts; it may be nil.

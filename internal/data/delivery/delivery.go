@@ -270,21 +270,6 @@ func ParsePop(b []byte) (*Pop, error) {
 	return &Pop{ID: ID(b), Confirmed: confirmed, Except: parts[1:], Shared: shared}, nil
 }
 
-// Holder gives command.Call a Pop. It adds no exported name to that released type.
-type Holder struct{ pop *Pop }
-
-func (h *Holder) hold(p *Pop) { h.pop = p }
-func (h *Holder) held() *Pop  { return h.pop }
-
-// Attach gives a call its Pop.
-func Attach(call interface{ hold(*Pop) }, p *Pop) { call.hold(p) }
-
-// Of returns the Pop of a call, or nil.
-func Of(h Holder) *Pop { return h.pop }
-
-// Attached is Of for the packages that cannot name a call's Holder.
-func Attached(call interface{ held() *Pop }) *Pop { return call.held() }
-
 func appendStrings(dst []byte, parts ...[]byte) []byte {
 	for _, part := range parts {
 		dst = append(binary.AppendUvarint(dst, uint64(len(part))), part...)

@@ -103,7 +103,7 @@ func (c *Conn) prepare(j *job, call *command.Call) {
 	if isRQMove(call) && !c.t.leadersKnowRQ.Load() {
 		*call, j.asScript = scriptedMove(*call)
 	}
-	delivery.Attach(call, &j.pop)
+	call.Pop = &j.pop
 }
 
 // begin returns the job for the call with an index.
@@ -134,7 +134,7 @@ func (c *Conn) share(j *job, index int, call *command.Call) {
 	defer c.t.mu.Unlock()
 	id := c.t.newIDLocked(call.DB)
 	j.sharers = append(j.sharers, id)
-	delivery.Attach(call, &delivery.Pop{ID: id, Shared: &j.pop.ID})
+	call.Pop = &delivery.Pop{ID: id, Shared: &j.pop.ID}
 }
 
 // maxCarried keeps a pop short enough for the proposer. The sharers of the last job come on top.

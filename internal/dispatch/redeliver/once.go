@@ -32,7 +32,7 @@ func (t *Tracker) PopFor(call *command.Call, ticket receipt.Ticket) *delivery.Po
 func (c *Conn) RunOnce(calls []command.Call, run func() []command.Reply) (replies []command.Reply) {
 	var jobs []*job
 	for i := range calls {
-		if pop := delivery.Attached(&calls[i]); pop != nil {
+		if pop := calls[i].Pop; pop != nil {
 			j := c.newJob(i)
 			j.pop, j.once = *pop, true
 			c.t.add(j)

@@ -13,7 +13,7 @@ const maxSentinelNameBytes = 255
 
 // registerSentinel adds the flags of serve for clients of Redis Sentinel.
 func (o *Options) registerSentinel(f *pflag.FlagSet) {
-	s := server.SentinelOf(&o.Config)
+	s := &o.Sentinel
 	s.Name = server.DefaultSentinelName
 	f.Var(flagset.Addresses(&s.Bind, flagset.OptionalHostPort), "sentinel-addr", "where the node answers as a Redis Sentinel, usually on port 26379 (default: nowhere; docs/clients.md)")
 	f.Var(flagset.Advertised(&s.Advertise), "sentinel-advertise", "address of that port as clients reach it (default: --sentinel-addr, or the host of the RESP port)")
@@ -23,7 +23,7 @@ func (o *Options) registerSentinel(f *pflag.FlagSet) {
 func (o *Options) checkSentinel() error {
 	// Spaces separate the fields of an event, and commas those of INFO.
 	unfit := func(r rune) bool { return r < '!' || r > '~' || r == ',' }
-	switch s := server.SentinelOf(&o.Config); {
+	switch s := &o.Sentinel; {
 	case s.Name == "" || len(s.Name) > maxSentinelNameBytes || strings.ContainsFunc(s.Name, unfit):
 		return flagset.Usagef("--sentinel-name %.80q: give one name of 1 to %d ASCII characters, without spaces or commas", s.Name, maxSentinelNameBytes)
 	case s.Advertise != "" && s.Bind == "":

@@ -14,11 +14,3 @@ func (d *Disks) SetSync(usual time.Duration) { d.sync.Store(int64(usual)) }
 
 // Sync returns the time, or 0.
 func (d *Disks) Sync() time.Duration { return time.Duration(d.sync.Load()) }
-
-// DisksHolder gives Disks to a type of a public package that embeds it, without a new exported name.
-type DisksHolder struct{ held Disks }
-
-func (h *DisksHolder) heldDisks() *Disks { return &h.held }
-
-// DisksOf returns the Disks of a type that embeds DisksHolder.
-func DisksOf(holder interface{ heldDisks() *Disks }) *Disks { return holder.heldDisks() }

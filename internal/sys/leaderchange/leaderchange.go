@@ -1,6 +1,6 @@
 // Package leaderchange wakes the goroutines that wait for a change of the leader.
 //
-//	replaced := leaderchange.Of(group).Await(ctx, func() bool {
+//	replaced := group.LeaderChanges.Await(ctx, func() bool {
 //		id, _, _, _ := group.Leader()
 //		return id != old
 //	})
@@ -23,7 +23,7 @@ import (
 const pollInterval = 10 * time.Millisecond
 
 // Signal announces changes to any number of waiters. The zero value is ready for use. A nil Signal
-// stands for a group that announces nothing, such as one of another program, and lets waiters poll.
+// stands for a group that announces nothing, such as one in a test, and lets waiters poll.
 type Signal struct {
 	mu   sync.Mutex
 	next chan struct{} // next is nil until somebody asks for it.
@@ -73,11 +73,3 @@ func (s *Signal) Await(ctx context.Context, check func() bool) bool {
 	}
 	return false
 }
-
-// Holder gives a Signal to a type of a public package that embeds it, without a new exported name.
-type Holder struct{ signal Signal }
-
-func (h *Holder) heldSignal() *Signal { return &h.signal }
-
-// Of returns the Signal of a type that embeds Holder.
-func Of(holder interface{ heldSignal() *Signal }) *Signal { return holder.heldSignal() }

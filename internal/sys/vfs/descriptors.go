@@ -34,20 +34,8 @@ func DirsOf(fsys FS) DirOpener {
 	if opener, ok := fsys.(DirOpener); ok {
 		return opener
 	}
-	if holder, ok := fsys.(interface{ dirs() DirOpener }); ok && holder.dirs() != nil {
-		return holder.dirs()
-	}
 	return namedDir{fsys: fsys}
 }
-
-// DirsHolder is for a wrapper that must not get an exported method. If the wrapper embeds it, DirsOf
-// finds the opener of the inner file system.
-type DirsHolder struct{ opener DirOpener }
-
-// HoldDirs returns the holder for a wrapper of inner.
-func HoldDirs(inner FS) DirsHolder { return DirsHolder{DirsOf(inner)} }
-
-func (h DirsHolder) dirs() DirOpener { return h.opener }
 
 // namedDir is a directory of a file system without descriptors, which syncs by name.
 type namedDir struct {

@@ -57,7 +57,7 @@ func newSecurity(machines []*machine) security {
 func (s *security) configure(cfg *server.Config, sentinel server.Address) {
 	cfg.Password, cfg.NoCluster = checklist.AdminPassword, true
 	cfg.ClientTLS = server.ClientTLS{Cert: s.files.Cert, Key: s.files.Key}
-	server.SentinelOf(cfg).Address = sentinel
+	cfg.Sentinel.Address = sentinel
 }
 
 // withLogin completes a command line of the operator, if it connects to the cluster.

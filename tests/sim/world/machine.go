@@ -196,10 +196,10 @@ func (p *process) configLocked() server.Config {
 	}
 	if plan.checklist {
 		p.w.security.configure(&cfg, address(sentinelPort))
-		server.OptionalOf(&cfg).TLS = plan.seed%3 == 0 // each connection then begins as one without TLS
+		cfg.Optional.TLS = plan.seed%3 == 0 // each connection then begins as one without TLS
 	}
 	if p.settings.redeliver {
-		*server.RedeliverOf(&cfg) = must(redeliver.ParsePatterns(workload.NamedQueues))
+		cfg.Redeliver = must(redeliver.ParsePatterns(workload.NamedQueues))
 	}
 	*server.AtMostOnceOf(&cfg) = must(redeliver.ParsePatterns(exemptKeys))
 	if plan.hostNames {

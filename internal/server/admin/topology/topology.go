@@ -16,7 +16,6 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/executor"
-	"github.com/raftcask/raftcask/internal/sys/leaderchange"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -130,7 +129,7 @@ func (s *Finder) confirms(ctx context.Context, leader string) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() { // ends with ctx
-		leaderchange.Of(s.Node.Group()).Await(ctx, func() bool { return !follows() })
+		s.Node.Group().LeaderChanges.Await(ctx, func() bool { return !follows() })
 		cancel()
 	}()
 	_, err := s.Node.ReadIndex(ctx)
