@@ -109,7 +109,7 @@ func (c *Call) Settlement(r *Reply) (settle Call, needed bool) {
 	if c.ticket == nil || c.Spec == once {
 		return Call{}, false
 	}
-	unblocked := c.Spec.blocks != nil && refusal.Of(r) == refusal.Unblocked
+	unblocked := c.Spec.blocks != nil && r.Cause() == refusal.Unblocked
 	if !c.foundNothing(r) && !unblocked && !r.beyondLimit {
 		return Call{}, false
 	}
@@ -125,5 +125,5 @@ func (c *Call) Settlement(r *Reply) (settle Call, needed bool) {
 // copy may have answered nil, so this one must answer nil too. The leader cannot do that, because
 // its nil means that the command goes on waiting.
 func (c *Call) EndedEmpty(r *Reply) bool {
-	return c.Spec.blocks != nil && refusal.Of(r) == refusal.Settled
+	return c.Spec.blocks != nil && r.Cause() == refusal.Settled
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/receipt"
+	"github.com/raftcask/raftcask/internal/data/refusal"
 )
 
 var blockingRows = slices.Concat(
@@ -294,7 +295,7 @@ func (b *blocks) replace(args [][]byte, positions []int, key []byte) [][]byte {
 }
 
 // IsWrongType reports whether a command has met a key of another type than it needs.
-func IsWrongType(r *Reply) bool { return r.Cause() == CauseWrongType }
+func IsWrongType(r *Reply) bool { return r.Cause() == refusal.WrongType }
 
 // Spent returns a read for this node's own store, which the caller may evaluate again and again. It
 // answers 1 if another copy of the call has used its ticket, or the slot has gone on.

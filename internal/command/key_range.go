@@ -230,7 +230,7 @@ const (
 func (c *Call) MayTakeSteps() bool { return c.Spec == delPrefix && len(c.Args) == 2 && c.ticket == nil }
 
 // NeedsSteps reports whether a reply says that a prefix has too many keys to delete in one step.
-func NeedsSteps(r *Reply) bool { return r.Cause() == CauseTooManyKeys }
+func NeedsSteps(r *Reply) bool { return r.Cause() == refusal.TooManyKeys }
 
 // StoppedBetweenSteps is the reply to a DELPREFIX that has deleted some keys before a step failed.
 // It must not say that nothing was applied.

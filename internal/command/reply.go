@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/data/refusal"
 	"github.com/raftcask/raftcask/internal/sys/buffer"
 	"github.com/raftcask/raftcask/internal/sys/threshold"
 )
@@ -42,7 +43,7 @@ type Reply struct {
 	form form // see reply_forms.go
 
 	// Only an error has the next three; see reply_cause.go.
-	causeTag
+	cause       refusal.Cause
 	outcome     Outcome
 	beyondLimit bool // the same command would be refused again
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/acl"
+	"github.com/raftcask/raftcask/internal/data/refusal"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -95,7 +96,7 @@ func (d *Dispatcher) authorizeLeases(call *command.Call, user *acl.User) *comman
 			continue
 		}
 		switch lost := d.backend.Peek(authorized.AuthorizeLease(lease, user)); {
-		case revokes && lost.Cause() == command.CauseUnordered:
+		case revokes && lost.Cause() == refusal.Unordered:
 			return &lost
 		case revokes && lost.Int() == 0:
 			*call = call.Authorized(&lost)

@@ -98,7 +98,7 @@ func outcomeOf(r *command.Reply) int {
 // isFinalRefusal reports whether an error may make a client drop its work. A settled number does
 // not: the client has called that command off itself.
 func isFinalRefusal(r command.Reply) bool {
-	return r.Outcome() == command.OutcomeRefused && refusal.Of(r) != refusal.Settled
+	return r.Outcome() == command.OutcomeRefused && r.Cause() != refusal.Settled
 }
 
 // INFO errorstats counts errors by their first word. A script can return any error, so these words

@@ -19,20 +19,20 @@ func TestCauseOfAnErrorSurvivesTheWayFromTheLeader(t *testing.T) {
 	full := fmt.Errorf("%w: store entry 7: %w", cluster.ErrNotApplied, engine.ErrNoSpace)
 	for _, c := range []struct {
 		reply command.Reply
-		want  command.Cause
+		want  refusal.Cause
 	}{
-		{errorReply(full), command.CauseNoSpace},
-		{command.NotAppliedOutOfOrder(Reason(full)), command.CauseNoSpace},
-		{command.NotApplied(command.ErrUnordered.Error()), command.CauseUnordered},
-		{errorReply(fmt.Errorf("%w: %w", cluster.ErrNotApplied, raft.ErrEnqueueTimeout)), command.CauseSlow},
-		{errorReply(refusal.Slow.Wrap(fmt.Errorf("%w: in other words", cluster.ErrNotApplied))), command.CauseSlow},
-		{command.Redirect("there:1"), command.CauseRedirect},
-		{command.Err("ERR " + string(mvcc.ErrCompacted)), command.CauseEtcd},
-		{command.NoLeader(), command.CauseOther},
-		{command.Simple("NOLEASE here"), command.CauseOther},
-		{command.UnknownCommand([][]byte{[]byte("x is too large: the disks are full")}), command.CauseOther},
-		{command.ScriptErr("ERR not applied: the disks are full"), command.CauseOther},
-		{command.ScriptErr("MINE not applied: the disks are full"), command.CauseOther},
+		{errorReply(full), refusal.NoSpace},
+		{command.NotAppliedOutOfOrder(Reason(full)), refusal.NoSpace},
+		{command.NotApplied(command.ErrUnordered.Error()), refusal.Unordered},
+		{errorReply(fmt.Errorf("%w: %w", cluster.ErrNotApplied, raft.ErrEnqueueTimeout)), refusal.Slow},
+		{errorReply(refusal.Slow.Wrap(fmt.Errorf("%w: in other words", cluster.ErrNotApplied))), refusal.Slow},
+		{command.Redirect("there:1"), refusal.Redirect},
+		{command.Err("ERR " + string(mvcc.ErrCompacted)), refusal.Etcd},
+		{command.NoLeader(), refusal.Other},
+		{command.Simple("NOLEASE here"), refusal.Other},
+		{command.UnknownCommand([][]byte{[]byte("x is too large: the disks are full")}), refusal.Other},
+		{command.ScriptErr("ERR not applied: the disks are full"), refusal.Other},
+		{command.ScriptErr("MINE not applied: the disks are full"), refusal.Other},
 	} {
 		got, err := command.ParseReplies(appendReplies(nil, []command.Reply{c.reply}, nil))
 		if err != nil || got[0].Cause() != c.want {
@@ -49,7 +49,7 @@ func TestWriteThatASlowLeaderLeavesInItsQueueMayBeTriedAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 		for name, e := range map[string]*Executor{"leader": r.leader, "follower": r.follower} {
-			if got := e.Exec(t.Context(), calls(t, "INCR n"))[0]; got.Cause() != command.CauseSlow {
+			if got := e.Exec(t.Context(), calls(t, "INCR n"))[0]; got.Cause() != refusal.Slow {
 				t.Errorf("at the %s, %v has the cause %d", name, got, got.Cause())
 			}
 		}

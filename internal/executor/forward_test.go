@@ -21,6 +21,7 @@ import (
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/receipt"
+	"github.com/raftcask/raftcask/internal/data/refusal"
 	"github.com/raftcask/raftcask/internal/rig/seedtest"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/leaderchange"
@@ -605,7 +606,7 @@ func TestLargeWriteThatArrivesLateDoesNotCallItsLeaderUnreachable(t *testing.T) 
 			return nil, errors.Join(transport.ErrNotSent, wait.ErrLate)
 		}
 		replies := r.follower.Exec(t.Context(), calls(t, "SET k "+strings.Repeat("x", 1<<20)))
-		if replies[0].Cause() != command.CauseSlow {
+		if replies[0].Cause() != refusal.Slow {
 			t.Errorf("the write got %s", script(replies))
 		}
 		pass := r.follower.forwarder.gate.Enter(t.Context(), time.Now(), time.Now(), 1<<20)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/data/refusal"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -42,7 +43,7 @@ func lookOf(call command.Call) look {
 
 // keep notes when a write has first arrived, if its reply says that it has waited in vain.
 func (p *places) keep(call command.Call, reply *command.Reply, arrived time.Time) {
-	if reply.Cause() != command.CauseSlow {
+	if reply.Cause() != refusal.Slow {
 		return
 	}
 	p.mu.Lock()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/data/refusal"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
@@ -23,7 +24,7 @@ func TestWriteThatIsTriedAgainKeepsItsPlace(t *testing.T) {
 				if err := r.proposer.Pause(t.Context()); err != nil {
 					t.Fatal(err)
 				}
-				if reply := write(e, "x", 601); reply.Cause() != command.CauseSlow {
+				if reply := write(e, "x", 601); reply.Cause() != refusal.Slow {
 					t.Fatalf("the first try got %v", reply)
 				}
 				var all sync.WaitGroup

@@ -11,6 +11,7 @@ import (
 	"github.com/raftcask/raftcask/internal/api/resp"
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/acl"
+	"github.com/raftcask/raftcask/internal/data/refusal"
 	"github.com/raftcask/raftcask/internal/dispatch"
 )
 
@@ -70,10 +71,10 @@ func mayBeRebound(r *nethttp.Request) bool {
 func refuseProfile(w nethttp.ResponseWriter, reply *command.Reply) {
 	status := nethttp.StatusServiceUnavailable
 	switch {
-	case reply.Cause() == command.CauseNoLogin:
+	case reply.Cause() == refusal.NoLogin:
 		w.Header().Set("WWW-Authenticate", `Basic realm="raftcask"`)
 		status = nethttp.StatusUnauthorized
-	case reply.Cause() == command.CauseNoRight:
+	case reply.Cause() == refusal.NoRight:
 		status = nethttp.StatusForbidden
 	case reply.Outcome() == command.OutcomeFailed, reply.Outcome() == command.OutcomeRefused:
 		status = nethttp.StatusBadRequest

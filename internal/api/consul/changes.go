@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/api/web"
 	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/data/refusal"
 	"github.com/raftcask/raftcask/internal/dispatch"
 )
 
@@ -75,7 +76,7 @@ func (r *request) changes() {
 		reply = r.askFeed(cursor, 0)
 	}
 	switch {
-	case reply.Cause() == command.CauseTooOld:
+	case reply.Cause() == refusal.TooOld:
 		r.Text(http.StatusGone, reply.Text())
 	case stream && command.IsNotApplied(&reply): // a browser connects again after a stream, but never after a failure
 		r.stream(reply)

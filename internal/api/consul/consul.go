@@ -39,6 +39,7 @@ import (
 	"github.com/raftcask/raftcask/internal/api/web"
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/feed"
+	"github.com/raftcask/raftcask/internal/data/refusal"
 	"github.com/raftcask/raftcask/internal/dispatch"
 )
 
@@ -336,7 +337,7 @@ func (r *request) refuse(reply *command.Reply) (ok bool) {
 		r.Text(http.StatusInternalServerError, "No cluster leader: "+text)
 	case command.IsNotApplied(reply):
 		r.Text(http.StatusInternalServerError, text)
-	case reply.Cause() == command.CauseTooLarge:
+	case reply.Cause() == refusal.TooLarge:
 		r.Text(http.StatusRequestEntityTooLarge, text)
 	default:
 		r.Refuse(reply)

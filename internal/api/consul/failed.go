@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/api/web"
 	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/data/refusal"
 )
 
 // Runner runs commands of the node itself, which need no permission.
@@ -50,7 +51,7 @@ func Destroy(ctx context.Context, exec Runner, ids []string) error {
 			calls = append(calls, leaseCall("REVOKE", id))
 		}
 		for _, reply := range exec(ctx, calls) {
-			if reply.IsErr() && reply.Cause() != command.CauseNoLease {
+			if reply.IsErr() && reply.Cause() != refusal.NoLease {
 				return fmt.Errorf("destroy a session: %s", reply.Message())
 			}
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/api/web"
 	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/data/refusal"
 )
 
 const (
@@ -31,7 +32,7 @@ func (r *request) listEntries() {
 	s := scope{name: r.rest, prefix: true}
 	r.ask(watchCommand(s), func() *answer {
 		reply, ok := r.tryRead(txnArgs([]op{{Verb: "get-tree", Key: r.rest}})...)
-		if reply.Cause() == command.CauseTooLarge {
+		if reply.Cause() == refusal.TooLarge {
 			if v := r.survey(s, "", func(listedKey) {}); v != nil {
 				return &answer{view: v, stream: (*request).streamEntries}
 			}
@@ -136,7 +137,7 @@ func (r *request) streamEntries() {
 				args = append(args, k.name)
 			}
 			reply, ok := r.try(args...)
-			if reply.Cause() == command.CauseTooLarge && n > 1 {
+			if reply.Cause() == refusal.TooLarge && n > 1 {
 				most = n / 2
 				continue
 			} else if !ok {

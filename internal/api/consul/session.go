@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/api/web"
 	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/data/refusal"
 	"github.com/raftcask/raftcask/internal/dispatch"
 )
 
@@ -131,7 +132,7 @@ func (r *request) changeLease(verb string) (ok bool) {
 		return false
 	}
 	switch reply := r.Do(r.mode, web.Args("LEASE", verb, r.rest)...); {
-	case !reply.IsErr(), reply.Cause() == command.CauseNoLease:
+	case !reply.IsErr(), reply.Cause() == refusal.NoLease:
 		return true
 	case reply.Outcome() == command.OutcomeUnknown:
 		return r.fail(http.StatusInternalServerError, "%s", reply.Text())

@@ -15,6 +15,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
+	"github.com/raftcask/raftcask/internal/data/refusal"
 	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
@@ -229,7 +230,7 @@ func (c *call) do(mode dispatch.Mode, r *mvcc.Request) (*mvcc.Result, error) {
 		defer c.server.metrics.pending.Dec()
 	}
 	reply, err := c.command(mode, args)
-	for err == nil && reply.Cause() == command.CauseEtcd && slices.Contains(passing, command.EtcdError(&reply)) {
+	for err == nil && reply.Cause() == refusal.Etcd && slices.Contains(passing, command.EtcdError(&reply)) {
 		if err = c.pause(retryPause); err == nil {
 			reply, err = c.command(mode, args)
 		}
@@ -313,9 +314,9 @@ func refusalOf(err mvcc.Error) error {
 // errorOf returns the error of gRPC for an error reply.
 func errorOf(r *command.Reply) error {
 	switch r.Cause() {
-	case command.CauseNoSpace, command.CauseNoMemory:
+	case refusal.NoSpace, refusal.NoMemory:
 		return rpctypes.ErrGRPCNoSpace
-	case command.CauseEtcd:
+	case refusal.Etcd:
 		return refusalOf(command.EtcdError(r))
 	default:
 	}

@@ -15,24 +15,24 @@ import (
 	"github.com/raftcask/raftcask/internal/dispatch"
 )
 
-// refusal says why a request does not reach its route.
-type refusal struct {
+// denial says why a request does not reach its route.
+type denial struct {
 	status int
 	text   string
 }
 
 var (
-	errCertificate = &refusal{http.StatusForbidden, "Permission denied: this node demands a client certificate (--tls-client-ca)"}
-	errAddress     = &refusal{http.StatusForbidden, "Permission denied: the node serves data only at the address of its Redis port (--resp-addr)"}
-	errOtherSite   = &refusal{http.StatusForbidden, "Permission denied: the request comes from a page of another site"}
-	errRemote      = &refusal{http.StatusForbidden, "Permission denied: clients on other machines, and those behind a proxy, need a user with a password; " +
+	errCertificate = &denial{http.StatusForbidden, "Permission denied: this node demands a client certificate (--tls-client-ca)"}
+	errAddress     = &denial{http.StatusForbidden, "Permission denied: the node serves data only at the address of its Redis port (--resp-addr)"}
+	errOtherSite   = &denial{http.StatusForbidden, "Permission denied: the request comes from a page of another site"}
+	errRemote      = &denial{http.StatusForbidden, "Permission denied: clients on other machines, and those behind a proxy, need a user with a password; " +
 		"see --http-api"}
-	errHost = &refusal{http.StatusForbidden, "Permission denied: without a password, call the node by its IP address, as localhost, " +
+	errHost = &denial{http.StatusForbidden, "Permission denied: without a password, call the node by its IP address, as localhost, " +
 		"or by the name in --http-advertise"}
-	errUnknownPage = &refusal{http.StatusForbidden, "Permission denied: the browser does not say which page has caused this request; " +
+	errUnknownPage = &denial{http.StatusForbidden, "Permission denied: the browser does not say which page has caused this request; " +
 		"use the console or localhost, or log in with a password"}
-	errScheme  = &refusal{http.StatusUnauthorized, "Permission denied: the header Authorization must be valid Basic or Bearer"}
-	errCrowded = &refusal{http.StatusTooManyRequests, "not applied: this node has too many HTTP clients (--max-clients, or its limit of open files)"}
+	errScheme  = &denial{http.StatusUnauthorized, "Permission denied: the header Authorization must be valid Basic or Bearer"}
+	errCrowded = &denial{http.StatusTooManyRequests, "not applied: this node has too many HTTP clients (--max-clients, or its limit of open files)"}
 )
 
 // login is all that a dispatch.Client was made from, apart from its connection.
@@ -56,7 +56,7 @@ func (c *Config) reachesRedisPort(r *http.Request, own *net.TCPAddr) bool {
 }
 
 // admit makes the checks of the package comment, and sets v.Client.
-func (v *Request) admit() *refusal {
+func (v *Request) admit() *denial {
 	r, c, cfg := v.R, v.conn, &v.conn.router.cfg
 	own, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	who, ok := credentials(r)
@@ -104,15 +104,15 @@ func (v *Request) admit() *refusal {
 }
 
 // logIn checks the password if this connection has not done so since the users last changed.
-func (v *Request) logIn() *refusal {
+func (v *Request) logIn() *denial {
 	c, who := v.conn, v.conn.login
 	if c.client.Look(); c.changed && who.given {
 		if refused := c.client.Login("AUTH", who.user, who.password); refused != nil {
 			c.changed = true
 			if refused.Outcome() != command.OutcomeDenied {
-				return &refusal{Status(refused), refused.Text()}
+				return &denial{Status(refused), refused.Text()}
 			}
-			return &refusal{http.StatusUnauthorized, "Permission denied: " + refused.Text()}
+			return &denial{http.StatusUnauthorized, "Permission denied: " + refused.Text()}
 		}
 	}
 	c.changed = false
@@ -120,7 +120,7 @@ func (v *Request) logIn() *refusal {
 	_, open := c.client.HasUser(c.client.User())
 	switch {
 	case unauthenticated && !open:
-		return &refusal{http.StatusUnauthorized, "Permission denied: log in, with the token user:password or with Basic authentication"}
+		return &denial{http.StatusUnauthorized, "Permission denied: log in, with the token user:password or with Basic authentication"}
 	case unauthenticated, open && !who.local && !who.certified && !c.router.cfg.Open:
 		return errRemote
 	case open && c.router.mayBeRebound(v.R):
@@ -131,8 +131,8 @@ func (v *Request) logIn() *refusal {
 	return nil
 }
 
-// turnAway sends a refusal.
-func (v *Request) turnAway(r *refusal) {
+// turnAway sends a denial.
+func (v *Request) turnAway(r *denial) {
 	status := r.status
 	switch {
 	case status == http.StatusServiceUnavailable && strings.HasPrefix(v.R.URL.Path, "/v1/"):

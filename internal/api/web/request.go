@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/data/refusal"
 	"github.com/raftcask/raftcask/internal/dispatch"
 )
 
@@ -269,9 +270,9 @@ func Status(r *command.Reply) int {
 	case command.OutcomeFailed, command.OutcomeRefused:
 	}
 	switch r.Cause() {
-	case command.CauseWrongType:
+	case refusal.WrongType:
 		return http.StatusConflict
-	case command.CauseNoMemory:
+	case refusal.NoMemory:
 		return http.StatusInsufficientStorage
 	default:
 		return http.StatusBadRequest

@@ -3,7 +3,7 @@
 //
 //	err := refusal.Slow.Wrap(errQueued)                       // where the refusal arises
 //	reply := command.NotApplied(refusal.Explain(err, reason)) // where it becomes a reply
-//	if refusal.Of(&reply).Retry() == refusal.Wait { … }       // where a node decides
+//	if reply.Cause().Retry() == refusal.Wait { … }            // where a node decides
 //
 // Between nodes and in receipts, an error reply is only its text. So one pattern of the table both
 // writes the words that stand for a cause, and recognizes them in Decode. All other words of an
@@ -140,24 +140,15 @@ func Explain(err error, reason string) string {
 	return caused.cause.Text(reason)
 }
 
-// Tag is the cause inside a reply, which embeds it. It has no exported members, so it adds nothing
-// to a released type.
-type Tag struct{ cause Cause }
-
-func (m Tag) tagged() Cause { return m.cause }
-
-// Of returns the cause of a reply.
-func Of(reply interface{ tagged() Cause }) Cause { return reply.tagged() }
-
-// Decode returns the Tag for the text of an error reply.
-func Decode(text string) Tag {
+// Decode returns the cause in the text of an error reply.
+func Decode(text string) Cause {
 	code, message, _ := strings.Cut(text, " ")
 	for cause := range table {
 		if r := &table[cause]; slices.Contains(r.codes, code) && r.describes(message) {
-			return Tag{Cause(cause)}
+			return Cause(cause)
 		}
 	}
-	return Tag{}
+	return Other
 }
 
 func (r *row) describes(message string) bool {

@@ -19,7 +19,7 @@ func TestRefusalsOfRelease08KeepTheirCauses(t *testing.T) {
 		"MINE not applied: the disks are full":                                     Other,
 		"OOM says a script":                                                        Other,
 	} {
-		if got := Of(Decode(text)); got != want {
+		if got := Decode(text); got != want {
 			t.Errorf("%q has the cause %d, want %d", text, got, want)
 		}
 	}
@@ -44,7 +44,7 @@ func TestRelease08RecognizesOurRefusals(t *testing.T) {
 func TestRewordedErrorKeepsItsCause(t *testing.T) {
 	for _, cause := range []Cause{Slow, NoSpace} {
 		err := fmt.Errorf("some step: %w", cause.Wrap(errors.New("quite other words")))
-		if text := "TRYAGAIN " + notApplied + Explain(err, err.Error()); Of(Decode(text)) != cause {
+		if text := "TRYAGAIN " + notApplied + Explain(err, err.Error()); Decode(text) != cause {
 			t.Errorf("%q has lost the cause %d", text, cause)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/delivery"
 	"github.com/raftcask/raftcask/internal/data/joblib"
+	"github.com/raftcask/raftcask/internal/data/refusal"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -235,7 +236,7 @@ func (c *Conn) Answered(calls []command.Call, replies []command.Reply) {
 }
 
 func lacksRoom(r command.Reply) bool {
-	return r.IsErr() && (r.Cause() == command.CauseNoMemory || r.Cause() == command.CauseNoSpace)
+	return r.IsErr() && (r.Cause() == refusal.NoMemory || r.Cause() == refusal.NoSpace)
 }
 
 // Rendered notes that the replies to all pops so far end before a position.

@@ -12,7 +12,7 @@ var onceChanges = []change{
 	}},
 	// The same after CLIENT UNBLOCK with ERROR.
 	{"unblocked-wait-leaves-its-number-open", "internal/server TestUnblockedWorkerLeavesNoCopyThatTakesAJob", `got \[jobs job\]`, edits{
-		{"internal/command/call_once.go", `refusal.Of(r) == refusal.Unblocked`, `false`},
+		{"internal/command/call_once.go", `r.Cause() == refusal.Unblocked`, `false`},
 	}},
 	// A wait answers nil although no leader has settled its number.
 	{"nil-without-a-settlement", "internal/server TestWaitThatEndsWithoutALeaderGetsNoNilBeforeItsNumberIsSettled", `got nil, want closed`, edits{
