@@ -58,13 +58,10 @@ func (c *Client) onlyConfirms(calls []command.Call) bool {
 	return c.ConfirmsJobs && !slices.ContainsFunc(calls, func(call command.Call) bool { return call.Spec != once })
 }
 
-// tryCalls is Backend.Try.
-func (c *Client) tryCalls(ctx context.Context, calls []command.Call) (replies []command.Reply, taken bool) {
-	if !c.ConfirmsJobs {
-		return c.tryPlainPops(ctx, calls)
-	}
+// tryConfirmedPops is Backend.Try for a client with ConfirmsJobs.
+func (c *Client) tryConfirmedPops(ctx context.Context, calls []command.Call) (replies []command.Reply, taken bool) {
 	replies = c.deliveries.RunOnce(calls, func() []command.Reply {
-		replies, taken = c.tryPlainPops(ctx, calls)
+		replies, taken = c.tryUnconfirmed(ctx, calls)
 		return replies
 	})
 	return replies, taken
@@ -73,9 +70,6 @@ func (c *Client) tryCalls(ctx context.Context, calls []command.Call) (replies []
 // tryPlainPops is Backend.Try, and gives a delivery to each covered call without a ticket.
 func (c *Client) tryPlainPops(ctx context.Context, calls []command.Call) (replies []command.Reply, taken bool) {
 	t := c.d.cfg.Deliveries
-	if c.deliveries == nil || !slices.ContainsFunc(calls, t.Covers) {
-		return c.d.backend.Try(ctx, calls, &c.budget)
-	}
 	c.awaitResumption(ctx, t.Paused())
 	switch protects, known := c.d.protectsQueues(ctx); {
 	case !known:

@@ -39,58 +39,6 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// Group is what the executor needs of a *cluster.Group.
-type Group interface {
-	IsLeader() bool
-	Leader() (id, peerAddr, respAddr string, ok bool)
-	// Propose is cluster.Group.Offer. It returns nil if all operations were applied. Otherwise it
-	// returns one error for each operation, nil for those that were applied.
-	Propose(ctx context.Context, p Proposal) []error
-	ProposeLong(ctx context.Context, op Long) error
-	AwaitLong(ctx context.Context, id uint64) bool
-	ConfirmLeader(ctx context.Context) error
-	LeaderTerm() uint64
-	Lease(ctx context.Context) (held func() bool)
-	ReadTx() ReadTx
-}
-
-// Proposal is a cluster.Proposal whose operations get a Tx.
-type Proposal struct {
-	N              int
-	Eval           func(tx Tx, i int)
-	Bytes          int64
-	Deadline       time.Time
-	OutcomeTimeout time.Duration
-	Renews         bool
-}
-
-// Long is a cluster.Long whose operation gets a Tx.
-type Long struct {
-	Eval           func(tx Tx, i int)
-	Limit          time.Duration
-	Deadline       func() time.Time
-	OutcomeTimeout time.Duration
-}
-
-// Tx is what the executor needs of a *cluster.Tx.
-type Tx interface {
-	command.Tx
-	Attempt(fn func()) cluster.AttemptResult
-}
-
-// ReadTx reads the store.
-type ReadTx interface {
-	command.Tx
-	// GetUpTo is like Get, but returns command.ErrTooMuch if the value is longer than maxBytes.
-	GetUpTo(key []byte, maxBytes int) (value []byte, m command.Meta, ok bool, err error)
-	// SawExpired reports whether a key counted as missing because it has expired.
-	SawExpired() bool
-	// ExpiredKeys returns the keys that have made SawExpired true in Lookup and Get.
-	ExpiredKeys() [][]byte
-	// InOrder reports whether Walk works now.
-	InOrder() bool
-}
-
 const (
 	// RequestBudget is how long one try may begin writes, without the slack.
 	RequestBudget = wait.TryTime
@@ -181,7 +129,7 @@ func New(c Config) *Executor {
 	large := &largeReplies{bytes: c.ReplyBytes, budget: c.Memory, building: make(chan struct{}, 1), parked: map[uint64]*parkedAnswer{}}
 	e := &Executor{
 		places: new(places),
-		local:  local{c.Group, c.Scripts, c.CPU, newLongCommands(c.Scripts.Time()), large, newDryRuns(c.Group), observer{&c.Evaluated}, c.Tokens},
+		local:  local{c.Group, c.Scripts, c.CPU, newLongCommands(c.Scripts.Time()), large, newDryRuns(c.Group), c.Evaluated, c.Tokens},
 		remote: remote{self: c.Self, group: c.Group, groupID: c.GroupID, peers: c.Peers, changes: c.LeaderChanges, load: cmp.Or[Load](c.Load, noLoad{})},
 		node:   c.Node, accounts: c.Accounts, ownBudget: c.OwnBudget,
 	}
@@ -234,11 +182,12 @@ func (e *Executor) Try(ctx context.Context, calls []command.Call, budget *wait.B
 	if command.OnlyRenew(calls) && e.local.group.IsLeader() {
 		return e.renewAsLeader(ctx, calls, budget)
 	}
-	return e.try(ctx, calls, budget)
+	return e.tryOnce(ctx, calls, budget)
 }
 
-// try makes one try at the node that leads now. taken is false if no leader has taken any command.
-func (e *Executor) try(ctx context.Context, calls []command.Call, budget *wait.Budget) (replies []command.Reply, taken bool) {
+// tryOnce makes one try at the node that leads now. taken is false if no leader has taken any
+// command.
+func (e *Executor) tryOnce(ctx context.Context, calls []command.Call, budget *wait.Budget) (replies []command.Reply, taken bool) {
 	for i := range len(calls) - 1 {
 		if calls[i].MayTakeSteps() && !e.hasLevel(keyspace.LevelStepsEndRuns) { // the leader might go on behind it
 			calls = calls[:i+1]
@@ -254,7 +203,7 @@ func (e *Executor) try(ctx context.Context, calls []command.Call, budget *wait.B
 		ctx, stop = limit.watchRenewal(ctx, e.remote.load)
 		defer stop()
 	}
-	replies = e.attempt(ctx, calls, batchBytes, &limit)
+	replies = e.route(ctx, calls, batchBytes, &limit)
 	taken = len(replies) > 0
 	if needsSteps(replies) {
 		return replies, true
@@ -268,7 +217,7 @@ func (e *Executor) try(ctx context.Context, calls []command.Call, budget *wait.B
 }
 
 // Exec runs the node's own commands, which no dispatcher holds. It tries for LeaderWait, and then
-// refuses the commands that no leader has taken. It implements resp.Backend.
+// refuses the commands that no leader has taken.
 func (e *Executor) Exec(ctx context.Context, calls []command.Call) []command.Reply {
 	return e.exec(ctx, calls, e.newBudget(calls, time.Now()))
 }
@@ -284,7 +233,7 @@ func (e *Executor) exec(ctx context.Context, calls []command.Call, budget *wait.
 	var replies []command.Reply
 	limit := beginTry(calls, budget, e.remote.load)
 	try := func() (done bool) {
-		replies = append(replies, e.attempt(ctx, calls[len(replies):], batchBytes-repliesBytes(replies), &limit)...)
+		replies = append(replies, e.route(ctx, calls[len(replies):], batchBytes-repliesBytes(replies), &limit)...)
 		limit.strict = true
 		return len(replies) == len(calls) || repliesBytes(replies) >= batchBytes
 	}
@@ -313,15 +262,9 @@ func callBytes(call command.Call) int {
 	return bytes
 }
 
-// Attempt passes the batch to the node that this one believes to be the leader, until there are
-// maxBytes of replies. It begins no write after the deadline.
-func (e *Executor) Attempt(ctx context.Context, calls []command.Call, maxBytes int, deadline time.Time) []command.Reply {
-	ctx, cancel := context.WithDeadline(ctx, deadline)
-	defer cancel()
-	return e.attempt(ctx, calls, maxBytes, onlyTry(deadline))
-}
-
-func (e *Executor) attempt(ctx context.Context, calls []command.Call, maxBytes int, limit *try) []command.Reply {
+// route passes the batch to the node that this one believes to be the leader, until there are
+// maxBytes of replies.
+func (e *Executor) route(ctx context.Context, calls []command.Call, maxBytes int, limit *try) []command.Reply {
 	switch {
 	case e.local.group.IsLeader():
 		return e.lead(ctx, calls, maxBytes, limit)
@@ -331,7 +274,7 @@ func (e *Executor) attempt(ctx context.Context, calls []command.Call, maxBytes i
 	return e.sendPlain(ctx, calls, maxBytes, limit.TryDeadline())
 }
 
-// lead is attempt on the leader.
+// lead is route on the leader.
 func (e *Executor) lead(ctx context.Context, calls []command.Call, maxBytes int, limit *try) []command.Reply {
 	ctx = e.places.resume(ctx, calls[0])
 	replies := e.local.run(ctx, calls, maxBytes, limit)
@@ -362,7 +305,7 @@ func (e *Executor) sendPlain(ctx context.Context, calls []command.Call, maxBytes
 	return e.remote.run(ctx, calls, maxBytes)
 }
 
-// follow is attempt on a node that does not lead. It cuts the batch into the same runs as a leader.
+// follow is route on a node that does not lead. It cuts the batch into the same runs as a leader.
 func (e *Executor) follow(ctx context.Context, calls []command.Call, maxBytes int, limit *try) []command.Reply {
 	return inRuns(calls, len(calls), maxBytes, limit, func(left []command.Call, maxBytes int) (got []command.Reply, refused, goOn bool) {
 		n, writes, bytes := nextRun(left, e.peekEffectBytes)

@@ -55,7 +55,7 @@ func (g *fakeGroup) ProposeLong(context.Context, Long) error { panic("no attempt
 
 func (g *fakeGroup) AwaitLong(context.Context, uint64) bool { panic("no attempt is held") }
 
-func (g *fakeGroup) Propose(ctx context.Context, p Proposal) []error {
+func (g *fakeGroup) Offer(ctx context.Context, p Proposal) []error {
 	n, eval := p.N, p.Eval
 	if !p.Deadline.IsZero() {
 		var cancel context.CancelFunc

@@ -146,7 +146,7 @@ func (g rigGroup) AwaitLong(ctx context.Context, id uint64) bool {
 	return g.proposer.AwaitLong(ctx, id)
 }
 
-func (g rigGroup) Propose(ctx context.Context, p Proposal) []error {
+func (g rigGroup) Offer(ctx context.Context, p Proposal) []error {
 	return g.proposer.Offer(ctx, propose.Proposal{N: p.N, Eval: func(tx *propose.Tx, i int) { p.Eval(tx, i) }, Bytes: p.Bytes, Deadline: p.Deadline, OutcomeTimeout: p.OutcomeTimeout, Renews: p.Renews})
 }
 
@@ -316,7 +316,9 @@ func TestClientWhoseTimeEndsFailsNobodyElse(t *testing.T) {
 		clients.Go(func() { r.want(r.follower, "SET first v", "OK") }) // the other two wait for it
 		time.Sleep(time.Millisecond)
 		clients.Go(func() {
-			r.follower.Attempt(t.Context(), calls(t, "SET hurried v"), batchBytes, time.Now().Add(50*time.Millisecond))
+			hurried, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+			defer cancel()
+			r.follower.route(hurried, calls(t, "SET hurried v"), batchBytes, onlyTry(time.Now().Add(50*time.Millisecond)))
 		})
 		r.want(r.follower, "INCR n", "(integer) 1")
 		clients.Wait()

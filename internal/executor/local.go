@@ -42,20 +42,20 @@ type local struct {
 	tokens   *delivery.Tokens
 }
 
-// observer points to Config.Evaluated, because released programs may compare an Executor.
-type observer struct{ evaluated *func(command string) }
+// observer is Config.Evaluated.
+type observer func(command string)
 
 // note reports that a call is evaluated. A transaction counts as its commands.
 func (o observer) note(call *command.Call) {
-	if o.evaluated == nil || *o.evaluated == nil {
+	if o == nil {
 		return
 	}
 	queued := call.Queued()
 	if queued == nil {
-		(*o.evaluated)(call.Spec.Name)
+		o(call.Spec.Name)
 	}
 	for i := range queued {
-		(*o.evaluated)(queued[i].Spec.Name)
+		o(queued[i].Spec.Name)
 	}
 }
 
@@ -149,7 +149,7 @@ func (l local) propose(ctx context.Context, calls []command.Call, bytes int64, m
 	runs := []run{l.newRun(ctx, calls, maxBytes)}
 	l.prefetchWrites(ctx, limit.TryDeadline(), runs)
 	r := &runs[0]
-	errs := l.group.Propose(ctx, Proposal{
+	errs := l.group.Offer(ctx, Proposal{
 		N: len(calls), Eval: r.evaluate, Bytes: bytes, Renews: command.OnlyRenew(calls),
 		Deadline: limit.TryDeadline(), OutcomeTimeout: limit.OutcomeTimeout(),
 	})

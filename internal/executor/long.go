@@ -120,7 +120,7 @@ func deadlineOf(ctx context.Context) func() time.Time {
 	return nil
 }
 
-// proposeLong is Group.Propose for a run with one command, which op evaluates.
+// proposeLong is Group.Offer for a run with one command, which op evaluates.
 func (l local) proposeLong(ctx context.Context, c *longCall, r *run, op Long) []error {
 	eval := op.Eval
 	op.Limit = l.long.limit

@@ -16,7 +16,7 @@ func (e *Executor) Peek(call command.Call) command.Reply {
 		return command.NotApplied(command.ErrUnordered.Error())
 	}
 	l := e.local
-	l.observer = observer{} // no client has sent this command
+	l.observer = nil // no client has sent this command
 	return l.evaluate(l.reader(l.group.ReadTx()), &call)
 }
 

@@ -33,7 +33,7 @@ const (
 
 // dryRuns is what the dry runs of a node share.
 type dryRuns struct {
-	disk func() txenv.ReadDisk // disk returns nil for the Group of another program.
+	disk func() txenv.ReadDisk // disk returns nil for a Group without a store.
 	// Renewals have places of their own, so that they wait for no other dry run.
 	ordinary, renewals semaphores
 	misses             missHistory

@@ -135,7 +135,7 @@ func (l local) logExpiry(ctx context.Context, tx *reader, calls []command.Call, 
 
 // advanceTime proposes an empty entry.
 func (l local) advanceTime(ctx context.Context, onFullDisks bool, limit *try) error {
-	return errors.Join(l.group.Propose(ctx, Proposal{N: 1, Deadline: limit.TryDeadline(), Eval: func(tx Tx, _ int) {
+	return errors.Join(l.group.Offer(ctx, Proposal{N: 1, Deadline: limit.TryDeadline(), Eval: func(tx Tx, _ int) {
 		tx.Env().LogsTime = onFullDisks
 	}})...)
 }
@@ -165,7 +165,7 @@ func (l local) removeExpired(ctx context.Context, calls []command.Call, seen Rea
 	if len(expired) == 0 { // they are deleted already
 		return nil
 	}
-	errs := l.group.Propose(ctx, Proposal{N: len(expired), Bytes: size, Deadline: limit.TryDeadline(), Eval: func(tx Tx, i int) {
+	errs := l.group.Offer(ctx, Proposal{N: len(expired), Bytes: size, Deadline: limit.TryDeadline(), Eval: func(tx Tx, i int) {
 		tx.Lookup(expired[i]) // the proposer deletes an expired key when it is looked up
 	}})
 	return errors.Join(errs...)

@@ -78,7 +78,7 @@ func (l local) serveWrites(ctx context.Context, req []byte, renewable bool, kept
 		c, bytes := l.receive(ctx, ticket, batches, renewable)
 		l.prefetchWrites(ctx, forwardedEnd(ctx), c.runs)
 		renews := len(batches) == 1 && command.OnlyRenew(batches[0])
-		errs := l.group.Propose(ctx, Proposal{N: c.starts[len(batches)], Eval: c.evaluate, Bytes: bytes, OutcomeTimeout: forwardedTimeout(ctx), Renews: renews})
+		errs := l.group.Offer(ctx, Proposal{N: c.starts[len(batches)], Eval: c.evaluate, Bytes: bytes, OutcomeTimeout: forwardedTimeout(ctx), Renews: renews})
 		answer := c.answer(errs)
 		r := &c.runs[0]
 		if errs != nil {
@@ -308,7 +308,7 @@ func (l local) serveSettle(ctx context.Context, req []byte) ([]byte, error) {
 		life = receipt.ClientLife
 	}
 	answer := []byte{statusNoReceipt}
-	errs := l.group.Propose(ctx, Proposal{N: 1, OutcomeTimeout: forwardedTimeout(ctx), Eval: func(tx Tx, _ int) {
+	errs := l.group.Offer(ctx, Proposal{N: 1, OutcomeTimeout: forwardedTimeout(ctx), Eval: func(tx Tx, _ int) {
 		// The sender's machine may have been suspended for so long that the receipt has expired.
 		if tx.Now()-sentAt >= life.Milliseconds() {
 			return

@@ -61,7 +61,7 @@ func (e *Executor) renewAsLeader(ctx context.Context, calls []command.Call, budg
 		}
 	})
 	defer watch.Stop()
-	replies, taken = e.try(leading, calls, budget)
+	replies, taken = e.tryOnce(leading, calls, budget)
 	deposed := errors.Is(context.Cause(leading), errDeposed)
 	if deposed && slices.ContainsFunc(replies, isUnknown) {
 		return e.repeatRenewals(ctx, calls, budget, replies), true
@@ -78,7 +78,7 @@ func (e *Executor) repeatRenewals(ctx context.Context, calls []command.Call, bud
 	// The next leader is elected, but may not serve yet. It gets the time of one more election.
 	holdTime := budget.Spent() + wait.Election + e.remote.load.Slack()
 	budget.Retry(ctx, func() time.Duration { return holdTime }, func() bool {
-		again, _ := e.try(ctx, calls, budget)
+		again, _ := e.tryOnce(ctx, calls, budget)
 		answered := len(again) >= len(replies) && !slices.ContainsFunc(again, isNotApplied)
 		if !answered {
 			return false

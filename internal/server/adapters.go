@@ -38,20 +38,6 @@ func (b *backend) LeaderTerm(ctx context.Context) uint64 {
 	return term
 }
 
-// clusterGroup adapts a *cluster.Group to the executor.
-type clusterGroup struct{ *cluster.Group }
-
-func (g clusterGroup) Propose(ctx context.Context, p executor.Proposal) []error {
-	eval := p.Eval
-	return g.Offer(ctx, cluster.Proposal{N: p.N, Eval: func(tx *cluster.Tx, i int) { eval(tx, i) }, Bytes: p.Bytes, Deadline: p.Deadline, OutcomeTimeout: p.OutcomeTimeout, Renews: p.Renews})
-}
-
-func (g clusterGroup) ProposeLong(ctx context.Context, op executor.Long) error {
-	return g.Group.ProposeLong(ctx, cluster.Long{Eval: func(tx *cluster.Tx, i int) { op.Eval(tx, i) }, Limit: op.Limit, Deadline: op.Deadline, OutcomeTimeout: op.OutcomeTimeout})
-}
-
-func (g clusterGroup) ReadTx() executor.ReadTx { return g.Group.ReadTx() }
-
 // forwarder adapts the peer port to the executor, and tells the cluster when the leader is silent.
 type forwarder struct {
 	port *transport.Peer

@@ -15,7 +15,7 @@ import (
 )
 
 // runners are the methods that run a client's command without checking it.
-var runners = []string{"Exec", "ExecStale", "Attempt", "ServeForward"}
+var runners = []string{"Exec", "ExecStale", "ServeForward"}
 
 // behindTheDispatcher are the places that may use runners, and why.
 var behindTheDispatcher = map[string]string{

@@ -125,8 +125,8 @@ func (g *loneGroup) LeaderTerm() uint64                       { return 1 }
 func (g *loneGroup) Lease(context.Context) func() bool        { return nil }
 func (g *loneGroup) ReadTx() executor.ReadTx                  { return propose.NewReadTx(g.store) }
 
-func (g *loneGroup) Propose(ctx context.Context, p executor.Proposal) []error {
-	return g.Offer(ctx, propose.Proposal{N: p.N, Bytes: p.Bytes, Eval: func(tx *propose.Tx, i int) { p.Eval(tx, i) }})
+func (g *loneGroup) Offer(ctx context.Context, p executor.Proposal) []error {
+	return g.Proposer.Offer(ctx, propose.Proposal{N: p.N, Bytes: p.Bytes, Eval: func(tx *propose.Tx, i int) { p.Eval(tx, i) }})
 }
 
 func (g *loneGroup) ProposeLong(ctx context.Context, op executor.Long) error {

@@ -248,8 +248,8 @@ func (n *node) LeaderTerm() uint64                       { return 1 }
 func (n *node) Lease(context.Context) func() bool        { return nil }
 func (n *node) ReadTx() executor.ReadTx                  { return propose.NewReadTx(n.store) }
 
-func (n *node) Propose(ctx context.Context, p executor.Proposal) []error {
-	return n.Offer(ctx, propose.Proposal{N: p.N, Bytes: p.Bytes, Deadline: p.Deadline, Eval: func(tx *propose.Tx, i int) { p.Eval(tx, i) }})
+func (n *node) Offer(ctx context.Context, p executor.Proposal) []error {
+	return n.Proposer.Offer(ctx, propose.Proposal{N: p.N, Bytes: p.Bytes, Deadline: p.Deadline, Eval: func(tx *propose.Tx, i int) { p.Eval(tx, i) }})
 }
 
 func (n *node) ProposeLong(ctx context.Context, op executor.Long) error {
