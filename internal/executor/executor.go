@@ -99,6 +99,8 @@ type Config struct {
 	Evaluated func(command string)
 	// Tokens is that of txenv.Env; optional.
 	Tokens *delivery.Tokens
+	// AllLong is for tests: every write is taken back, and runs again as a long command.
+	AllLong bool
 }
 
 // Load tells how long writes take now.
@@ -134,6 +136,7 @@ func New(c Config) *Executor {
 		node:   c.Node, accounts: c.Accounts, ownBudget: c.OwnBudget,
 	}
 	large.inParts = func() bool { return e.hasLevel(keyspace.LevelRepliesInParts) }
+	e.local.long.all = c.AllLong
 	e.forwarder = newForwarder(e.remote, e.local, &e.counters, c.Gap)
 	e.forwarder.gate.Disks = c.Disks
 	return e

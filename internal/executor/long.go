@@ -13,7 +13,6 @@ package executor
 import (
 	"context"
 	"errors"
-	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -30,15 +29,12 @@ const (
 	LongTime = 30 * time.Second
 	// pollTime is how long the leader keeps a follower's request about a long command open.
 	pollTime = 400 * time.Millisecond
-	// allLongVariable is for tests. If this variable of the environment is not empty, every write
-	// runs as a long command.
-	allLongVariable = "RAFTCASK_TEST_ALL_LONG"
 )
 
 // longCommands is what a leader knows of long commands, and of those who wait for them.
 type longCommands struct {
 	limit time.Duration
-	all   bool // Every write runs as a long command (allLongVariable).
+	all   bool // Every write runs as a long command (Config.AllLong).
 
 	running         atomic.Pointer[longCall]
 	queued, waiting atomic.Int64
@@ -60,7 +56,7 @@ type longCall struct {
 }
 
 func newLongCommands(scriptTime time.Duration) *longCommands {
-	return &longCommands{limit: max(LongTime, scriptTime), all: os.Getenv(allLongVariable) != "", forwarded: map[ticketKey]*forwardedLong{}}
+	return &longCommands{limit: max(LongTime, scriptTime), forwarded: map[ticketKey]*forwardedLong{}}
 }
 
 // LongCommand describes the long command that runs on this node.

@@ -53,7 +53,7 @@ func comparedBackend(t *testing.T, level int) Backend {
 			t.Error(err, problems)
 		}
 	})
-	return executingBackend{newFake(), executor.New(executor.Config{Group: g, Scripts: eval.New(eval.Limits{Time: time.Minute}), CPU: cpulimit.New(1)})}
+	return executingBackend{newFake(), executor.New(executor.Config{Group: g, Scripts: eval.New(eval.Limits{Time: time.Minute}), CPU: cpulimit.New(1), AllLong: true})}
 }
 
 type executingBackend struct {
