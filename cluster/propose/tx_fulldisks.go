@@ -18,7 +18,6 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/data/txenv"
 )
 
 // diskSpace decides whether the disks have room for an operation. Its zero value accepts all.
@@ -130,12 +129,7 @@ func codeIn(e *entry) (n int) {
 	return n
 }
 
-func (tx *Tx) reserveUse() engine.ReserveUse {
-	if store, ok := tx.engine().(interface{ ReserveUse() engine.ReserveUse }); ok {
-		return store.ReserveUse()
-	}
-	return engine.ReserveAmple
-}
+func (tx *Tx) reserveUse() engine.ReserveUse { return tx.engine().ReserveUse() }
 
 func (l *leading) AsRenewal(write func()) { l.disks.asRenewal(write) }
 
@@ -155,7 +149,7 @@ func (tx *Tx) hideExpired(key []byte, expireAt int64) {
 // needsOnlyTime reports whether the operation is a read on full disks that needs an empty entry, to
 // advance the time in the log.
 func (tx *Tx) needsOnlyTime() bool {
-	env := txenv.Find(tx)
+	env := tx.Env()
 	hid := tx.keepsExpired() && env.OnlyReads && tx.op.hidExpired
 	needsTime := hid || env.LogsTime
 	return needsTime && len(tx.overlay.undo) == 0

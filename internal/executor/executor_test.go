@@ -12,6 +12,8 @@ import (
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/command/commandtest"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 	"github.com/raftcask/raftcask/transport"
@@ -53,7 +55,7 @@ func (g *fakeGroup) ProposeLong(context.Context, Long) error { panic("no attempt
 
 func (g *fakeGroup) AwaitLong(context.Context, uint64) bool { panic("no attempt is held") }
 
-func (g *fakeGroup) Propose(ctx context.Context, p Proposal) []error {
+func (g *fakeGroup) Offer(ctx context.Context, p Proposal) []error {
 	n, eval := p.N, p.Eval
 	if !p.Deadline.IsZero() {
 		var cancel context.CancelFunc
@@ -107,14 +109,14 @@ func (g *fakeGroup) ReadTx() ReadTx { return newFakeTx(g, false) }
 // fakeTx reads and writes the map. A key in g.expired does not exist for readers. The proposer
 // deletes such a key when it reads it.
 type fakeTx struct {
-	command.WholeTx
+	command.Tx
 	g        *fakeGroup
 	proposer bool
 	sawGone  bool
 }
 
 // untimedTx keeps each attempt.
-type untimedTx struct{ command.WholeTx }
+type untimedTx struct{ command.Tx }
 
 func (untimedTx) Attempt(fn func()) cluster.AttemptResult {
 	fn()
@@ -122,9 +124,12 @@ func (untimedTx) Attempt(fn func()) cluster.AttemptResult {
 }
 
 func newFakeTx(g *fakeGroup, proposer bool) *fakeTx {
-	tx := &fakeTx{g: g, proposer: proposer}
-	tx.WholeTx = command.Whole(struct{ command.Tx }{tx})
-	return tx
+	return &fakeTx{Tx: commandtest.New(), g: g, proposer: proposer}
+}
+
+func (tx *fakeTx) KeysByDatabase() (keys [keyspace.Databases]int) {
+	keys[0] = len(tx.g.data)
+	return keys
 }
 
 func (tx *fakeTx) ExpiredKeys() [][]byte                  { return nil }

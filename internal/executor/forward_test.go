@@ -21,6 +21,7 @@ import (
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/receipt"
+	"github.com/raftcask/raftcask/internal/data/refusal"
 	"github.com/raftcask/raftcask/internal/rig/seedtest"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/leaderchange"
@@ -90,8 +91,9 @@ func (f rigFuture) Error() error  { return f.err }
 func (f rigFuture) Index() uint64 { return f.index }
 func (f rigFuture) Response() any { return f.response }
 
-// Apply implements propose.Raft.
-func (r *rig) Apply(data []byte, _ time.Duration) raft.ApplyFuture {
+// ApplyLog implements propose.Raft.
+func (r *rig) ApplyLog(log raft.Log, _ time.Duration) raft.ApplyFuture {
+	data := log.Data
 	time.Sleep(time.Millisecond)
 	if term, _ := engine.BatchTerm(data); term != r.term {
 		return rigFuture{response: fsm.ErrStaleTerm}
@@ -144,7 +146,7 @@ func (g rigGroup) AwaitLong(ctx context.Context, id uint64) bool {
 	return g.proposer.AwaitLong(ctx, id)
 }
 
-func (g rigGroup) Propose(ctx context.Context, p Proposal) []error {
+func (g rigGroup) Offer(ctx context.Context, p Proposal) []error {
 	return g.proposer.Offer(ctx, propose.Proposal{N: p.N, Eval: func(tx *propose.Tx, i int) { p.Eval(tx, i) }, Bytes: p.Bytes, Deadline: p.Deadline, OutcomeTimeout: p.OutcomeTimeout, Renews: p.Renews})
 }
 
@@ -314,7 +316,9 @@ func TestClientWhoseTimeEndsFailsNobodyElse(t *testing.T) {
 		clients.Go(func() { r.want(r.follower, "SET first v", "OK") }) // the other two wait for it
 		time.Sleep(time.Millisecond)
 		clients.Go(func() {
-			r.follower.Attempt(t.Context(), calls(t, "SET hurried v"), batchBytes, time.Now().Add(50*time.Millisecond))
+			hurried, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+			defer cancel()
+			r.follower.route(hurried, calls(t, "SET hurried v"), batchBytes, onlyTry(time.Now().Add(50*time.Millisecond)))
 		})
 		r.want(r.follower, "INCR n", "(integer) 1")
 		clients.Wait()
@@ -604,7 +608,7 @@ func TestLargeWriteThatArrivesLateDoesNotCallItsLeaderUnreachable(t *testing.T) 
 			return nil, errors.Join(transport.ErrNotSent, wait.ErrLate)
 		}
 		replies := r.follower.Exec(t.Context(), calls(t, "SET k "+strings.Repeat("x", 1<<20)))
-		if replies[0].Cause() != command.CauseSlow {
+		if replies[0].Cause() != refusal.Slow {
 			t.Errorf("the write got %s", script(replies))
 		}
 		pass := r.follower.forwarder.gate.Enter(t.Context(), time.Now(), time.Now(), 1<<20)

@@ -12,7 +12,6 @@ import (
 	"github.com/raftcask/raftcask/internal/command/eval"
 	"github.com/raftcask/raftcask/internal/data/delivery"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/data/txenv"
 	"github.com/raftcask/raftcask/internal/sys/cpulimit"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
@@ -43,20 +42,20 @@ type local struct {
 	tokens   *delivery.Tokens
 }
 
-// observer points to Config.Evaluated, because released programs may compare an Executor.
-type observer struct{ evaluated *func(command string) }
+// observer is Config.Evaluated.
+type observer func(command string)
 
 // note reports that a call is evaluated. A transaction counts as its commands.
 func (o observer) note(call *command.Call) {
-	if o.evaluated == nil || *o.evaluated == nil {
+	if o == nil {
 		return
 	}
 	queued := call.Queued()
 	if queued == nil {
-		(*o.evaluated)(call.Spec.Name)
+		o(call.Spec.Name)
 	}
 	for i := range queued {
-		(*o.evaluated)(queued[i].Spec.Name)
+		o(queued[i].Spec.Name)
 	}
 }
 
@@ -150,7 +149,7 @@ func (l local) propose(ctx context.Context, calls []command.Call, bytes int64, m
 	runs := []run{l.newRun(ctx, calls, maxBytes)}
 	l.prefetchWrites(ctx, limit.TryDeadline(), runs)
 	r := &runs[0]
-	errs := l.group.Propose(ctx, Proposal{
+	errs := l.group.Offer(ctx, Proposal{
 		N: len(calls), Eval: r.evaluate, Bytes: bytes, Renews: command.OnlyRenew(calls),
 		Deadline: limit.TryDeadline(), OutcomeTimeout: limit.OutcomeTimeout(),
 	})
@@ -250,7 +249,7 @@ func (r *run) evaluate(tx Tx, i int) {
 func (r *run) execute() {
 	tx := r.tx
 	call, reply := &r.calls[r.at], &r.replies[r.at]
-	if env := txenv.Find[command.Tx](tx); env != nil && env.Claim != nil {
+	if env := tx.Env(); env.Claim != nil {
 		env.PresumedWarm = r.presumedWarm != nil && r.presumedWarm[r.at]
 		env.Tokens = r.tokens
 		env.Claim.Shortage = &r.long.shortage
@@ -270,7 +269,7 @@ func (r *run) execute() {
 	case readsMuch(tx, *call):
 		r.why = runHeavy
 	case mayReadNodes(call.Spec):
-		ration := &rationed{WholeTx: tx}
+		ration := &rationed{Tx: tx}
 		*reply = call.Run(ration, r.scripts)
 		if ration.exceeded {
 			r.why = runHeavy

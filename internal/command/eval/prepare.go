@@ -21,14 +21,6 @@ const (
 
 var errCompilerBusy = errors.New("too many scripts wait to be compiled; try again")
 
-// Prepare compiles the scripts that calls contain, so that Run finds them in the cache. It does
-// nothing if e is nil.
-//
-// Deprecated: Use Compile, which also serves scripts that are wrong or have left the cache.
-func (e *Engine) Prepare(calls []command.Call) {
-	e.Compile(context.Background(), nil, calls)
-}
-
 // Compile compiles the scripts that calls need, including those in transactions, and returns the
 // interpreter for these calls. That interpreter compiles no long script, so others need not wait
 // for it. view returns the data in which Compile looks for loaded scripts; it may be nil.
@@ -165,10 +157,10 @@ func (p *prepared) compiled(tx command.Tx, c code) (*compiled, error) {
 		return r.script, r.err
 	}
 	steps := 1
-	if len(c.source) > shortScriptBytes && command.Whole(tx).Timing() == command.Short {
+	if len(c.source) > shortScriptBytes && tx.Timing() == command.Short {
 		steps = math.MaxInt32 / 2 // a node takes the command back, and runs it as a long one
 	}
-	interrupted := command.Whole(tx).Spend(steps)
+	interrupted := tx.Spend(steps)
 	if interrupted {
 		return nil, errCompilerBusy
 	}

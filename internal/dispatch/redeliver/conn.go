@@ -9,6 +9,7 @@ import (
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/delivery"
 	"github.com/raftcask/raftcask/internal/data/joblib"
+	"github.com/raftcask/raftcask/internal/data/refusal"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -103,7 +104,7 @@ func (c *Conn) prepare(j *job, call *command.Call) {
 	if isRQMove(call) && !c.t.leadersKnowRQ.Load() {
 		*call, j.asScript = scriptedMove(*call)
 	}
-	delivery.Attach(call, &j.pop)
+	call.Pop = &j.pop
 }
 
 // begin returns the job for the call with an index.
@@ -134,7 +135,7 @@ func (c *Conn) share(j *job, index int, call *command.Call) {
 	defer c.t.mu.Unlock()
 	id := c.t.newIDLocked(call.DB)
 	j.sharers = append(j.sharers, id)
-	delivery.Attach(call, &delivery.Pop{ID: id, Shared: &j.pop.ID})
+	call.Pop = &delivery.Pop{ID: id, Shared: &j.pop.ID}
 }
 
 // maxCarried keeps a pop short enough for the proposer. The sharers of the last job come on top.
@@ -235,7 +236,7 @@ func (c *Conn) Answered(calls []command.Call, replies []command.Reply) {
 }
 
 func lacksRoom(r command.Reply) bool {
-	return r.IsErr() && (r.Cause() == command.CauseNoMemory || r.Cause() == command.CauseNoSpace)
+	return r.IsErr() && (r.Cause() == refusal.NoMemory || r.Cause() == refusal.NoSpace)
 }
 
 // Rendered notes that the replies to all pops so far end before a position.
