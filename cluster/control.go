@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster/internal/watermark"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // Control messages carry all that nodes ask each other beside Raft and forwarded commands. They are
@@ -34,7 +35,8 @@ type request[A any] interface {
 type envelope struct {
 	Op         string         `json:"op"`
 	From       string         `json:"from"`            // node id; empty if a node asks itself
-	Watermarks *watermark.Set `json:"marks,omitempty"` // if carriesWatermarks(Op), from feature level 3 on
+	Watermarks *watermark.Set `json:"marks,omitempty"` // if carriesWatermarks(Op)
+	Floor      int            `json:"floor,omitempty"` // as in answerHead
 }
 
 func carriesWatermarks(op string) bool { return op == opState || op == opStatus }
@@ -117,7 +119,7 @@ func (n *Node) sendToAddr(ctx context.Context, addr string, x exchange) error {
 }
 
 func (n *Node) call(ctx context.Context, timeout time.Duration, addr string, x exchange) error {
-	head := envelope{Op: x.op, From: n.ID()}
+	head := envelope{Op: x.op, From: n.ID(), Floor: keyspace.FloorLevel}
 	if carriesWatermarks(x.op) {
 		head.Watermarks = n.watermarks.tell()
 	}
@@ -139,8 +141,9 @@ func (n *Node) call(ctx context.Context, timeout time.Duration, addr string, x e
 	if err := json.Unmarshal(data, x.answer); err != nil {
 		return fmt.Errorf("answer of %s to %s is not understood: %w", addr, x.op, err)
 	}
-	from, _, _ := strings.Cut(addr, "@")
-	n.learnFrom(from, x, time.Since(sent))
+	if from, _, _ := strings.Cut(addr, "@"); n.group != nil { // nil in checkMembers
+		n.learnFrom(from, x, time.Since(sent))
+	}
 	return nil
 }
 
@@ -151,14 +154,11 @@ func (n *Node) learnFrom(from string, x exchange, took time.Duration) {
 	case *stateAnswer:
 		report = &a.nodeReport
 		n.watermarks.hear(from, a.Watermarks)
-		if disk := n.watermarks.checkRelease(from, a.MaxLevel); disk != nil && a.Disk == nil {
-			a.Quarantined, a.Disk, a.Impaired = true, disk, faultText(disk.Fault, disk.Detail)
-		}
 	case *statusAnswer:
 		report = &a.nodeReport
 		n.watermarks.hear(from, a.Watermarks)
-		if disk := n.watermarks.checkRelease(from, a.MaxLevel); disk != nil && a.Status != nil {
-			a.Quarantined, a.Status.Ready, a.Status.Disk, a.Status.Problem = true, false, disk, disk.String()
+		if a.isBeforeLastRelease() {
+			a.Status.Ready, a.Status.Problem = false, tooOld
 		}
 	default:
 		return
@@ -206,6 +206,11 @@ func (n *Node) HandleControl(ctx context.Context, from string, data []byte) ([]b
 	x, err := decode(data)
 	if err != nil {
 		return nil, err
+	}
+	if head.Floor == 0 && (head.Op == opWelcome || head.Op == opPrepare) {
+		if err := n.stopBeside(ctx, head.From); err != nil {
+			return nil, err
+		}
 	}
 	if head.Watermarks != nil {
 		n.hearWatermarks(head.From, head.Watermarks)

@@ -11,6 +11,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/triage"
 	"github.com/raftcask/raftcask/internal/data/downgrade"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // This file has the method answer of each control request, in the order of control_messages.go.
@@ -33,7 +34,7 @@ func (n *Node) answerLocally(a *answerHead, fill func() error) error {
 		n.wake.Notify() // only after a change: otherwise two nodes that ask each other would never rest
 	}
 	a.ClusterID, a.Prepared, a.Removed, a.Joined = id.ClusterID, id.Prepared, id.Removed, id.Joined
-	a.MaxLevel = n.levels.supported()
+	a.MaxLevel, a.Floor = n.levels.supported(), keyspace.FloorLevel
 	return nil
 }
 

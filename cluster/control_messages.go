@@ -23,7 +23,8 @@ type answerHead struct {
 	Joined    bool                  `json:"joined,omitempty"` // identity.Joined
 	OK        bool                  `json:"ok"`
 	Reason    string                `json:"reason,omitempty"`    // why OK is false
-	MaxLevel  int                   `json:"max_level,omitempty"` // as in Status; 0 from a release without levels
+	MaxLevel  int                   `json:"max_level,omitempty"` // as in Status
+	Floor     int                   `json:"floor,omitempty"`     // keyspace.FloorLevel; 0 from release 0.12 or an earlier one
 }
 
 func (a *answerHead) refuse(format string, args ...any) {
@@ -35,7 +36,7 @@ type (
 	// stateRequest asks a node whether it can take part in a write, and how far it has come.
 	stateRequest struct {
 		Time int64 `json:"time,omitempty"` // if not 0, ask the leader for the time first
-		// Need is the level about which LevelWaits is asked. 0.7 overlooks it, and raises the level anyway.
+		// Need is the level about which LevelWaits is asked.
 		Need *downgrade.Need `json:"need,omitempty"`
 	}
 	stateAnswer struct {
@@ -88,16 +89,16 @@ type (
 	// reachRequest asks a node to try its links to the voters.
 	reachRequest struct {
 		Bytes int64 `json:"bytes,omitempty"` // the load for which Times is wanted
-		// Sustained asks for probes that outlast a burst. 0.7 sends short ones.
+		// Sustained asks for probes that outlast a burst.
 		Sustained bool `json:"sustained,omitempty"`
 	}
 	reachAnswer struct {
 		answerHead
 		Impaired string                   `json:"impaired,omitempty"` // why the node cannot lead
 		Reached  []string                 `json:"reached,omitempty"`
-		Times    map[string]time.Duration `json:"times,omitempty"`  // for each of Reached; 0.6 tells none
+		Times    map[string]time.Duration `json:"times,omitempty"`  // for each of Reached
 		Choked   []string                 `json:"choked,omitempty"` // these get small messages, but no large ones
-		// Receiving says that bytes of the leader's entries are arriving. 0.7 never says so.
+		// Receiving says that bytes of the leader's entries are arriving.
 		Receiving bool `json:"receiving,omitempty"`
 	}
 )
@@ -136,11 +137,11 @@ type (
 	}
 	exceedsAnswer struct {
 		answerHead
-		Voters map[string]string `json:"voters,omitempty"` // the others' peer addresses by id; 0.8 tells none
+		Voters map[string]string `json:"voters,omitempty"` // the others' peer addresses by id
 	}
 
 	// leaderLostRequest asks a voter whether it has lost the leader too. Index and Term are those
-	// of the last entry in the log. It needs feature level 2.
+	// of the last entry in the log.
 	leaderLostRequest struct {
 		Index       uint64 `json:"index,omitempty"`
 		Term        uint64 `json:"term,omitempty"`
@@ -178,17 +179,17 @@ type (
 	welcomeRequest struct {
 		ClusterID string           `json:"cluster_id,omitempty"`
 		Level     int              `json:"level,omitempty"`   // the feature level to promise
-		Healing   *datadir.Healing `json:"healing,omitempty"` // it takes a member's place; from level 3 on
+		Healing   *datadir.Healing `json:"healing,omitempty"` // it takes a member's place
 	}
 
 	// refuseRequest tells a node why the leader does not accept it.
 	refuseRequest struct {
 		Reason string     `json:"reason,omitempty"`
-		Disk   *DiskState `json:"disk,omitempty"` // the leader will after a wait; from level 3 on
+		Disk   *DiskState `json:"disk,omitempty"` // the leader will after a wait
 	}
 
 	// drainRequest tells a member that the leader is about to remove it. The answer is OK if the
-	// member had work to finish first. It needs feature level 7.
+	// member had work to finish first.
 	drainRequest struct{}
 
 	// removedRequest tells a node that an operator has removed it from the cluster.
@@ -233,8 +234,8 @@ type (
 		Point fsm.Point `json:"point,omitzero"`
 	}
 
-	// logRequest asks where a node's log ends, and who votes in it. It needs feature level 3.
-	// With Piece, it asks for a part of that log instead. Releases up to 0.10 ignore the field.
+	// logRequest asks where a node's log ends, and who votes in it.
+	// With Piece, it asks for a part of that log instead.
 	logRequest struct {
 		Piece *pieceArgs `json:"piece,omitempty"`
 	}
@@ -247,15 +248,13 @@ type (
 		Piece       *logPiece  `json:"piece,omitempty"`
 	}
 
-	// outdatedRequest tells a node that its directory is from an earlier life of the node. It needs
-	// feature level 3.
+	// outdatedRequest tells a node that its directory is from an earlier life of the node.
 	outdatedRequest struct {
 		ClusterID string `json:"cluster_id,omitempty"`
 		Reason    string `json:"reason,omitempty"`
 	}
 
-	// healRequest asks the leader whether the sender may give up its id and its data. It needs
-	// feature level 3.
+	// healRequest asks the leader whether the sender may give up its id and its data.
 	healRequest struct {
 		Heal *healArgs `json:"heal,omitempty"`
 	}
@@ -276,7 +275,7 @@ type (
 		Admin *packedResult `json:"admin,omitempty"`
 	}
 
-	// traceRequest begins or ends the trace of a write. It needs feature level 1.
+	// traceRequest begins or ends the trace of a write.
 	traceRequest struct {
 		Trace *traceArgs `json:"trace,omitempty"`
 	}

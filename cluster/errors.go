@@ -19,6 +19,7 @@ var (
 	ErrNotApplied = propose.ErrNotApplied
 	ErrUnknown    = propose.ErrUnknown
 	ErrNoMemory   = propose.ErrNoMemory
+	ErrBelowFloor = propose.ErrBelowFloor
 
 	ErrNotConfirmed = confirm.ErrNotConfirmed
 	ErrClosed       = confirm.ErrClosed

@@ -154,7 +154,7 @@ func (g *Group) proposerOptions() propose.Options {
 		Timeout: g.cfg.Timing.Write, EntryBytes: g.cfg.Limits.EntryBytes, InFlight: 2, Gap: g.Gap, QueueBytes: maxQueueBytes,
 		MaxValueBytes: g.cfg.Engine.MaxValueBytes, Doubt: g.clock.Doubt, Fate: g.fate, Counters: &g.counters.Counters, Logger: g.cfg.Logger,
 		Compute: g.cfg.Host.Compute, Slack: g.Slack, UsualCommit: g.usualCommit, SlowCommit: g.slowCommit, Memory: g.memory,
-		Entry: feedLog{g}.Entry,
+		Entry: feedLog{g}.Entry, BelowFloor: g.belowFloor,
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/triage"
 	"github.com/raftcask/raftcask/fsm"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
@@ -109,7 +110,7 @@ func (p *DamagedNode) HandleControl(_ context.Context, from string, data []byte)
 	}
 	n, disk := p.node, p.State()
 	id := n.identity.Get()
-	head := answerHead{ClusterID: id.ClusterID, Joined: id.Joined, OK: true, MaxLevel: max(n.cfg.MaxLevel, id.Format)}
+	head := answerHead{ClusterID: id.ClusterID, Joined: id.Joined, OK: true, MaxLevel: max(n.cfg.MaxLevel, id.Format), Floor: keyspace.FloorLevel}
 	report, impaired := nodeReport{Quarantined: true}, faultText(disk.Fault, disk.Detail)
 	switch req.Op {
 	case opState:

@@ -184,7 +184,7 @@ func (r *pieceReader) fetch() error {
 		return err
 	}
 	if a.Piece == nil {
-		return errors.New("it runs release 0.10 or earlier, and must be upgraded")
+		return errors.New("its answer has no part of the log")
 	}
 	r.piece = *a.Piece
 	r.next.Offset += int64(len(r.piece.Data))

@@ -165,7 +165,7 @@ func (n *Node) resume(d decision) {
 	n.log.Warn("too few voters have a sound data directory, but all members answer: the cluster goes on with the log that contains all others; "+
 		"writes that only the lost states of the directories had are gone", "log_ends_with", readmission.Floor.String())
 	if skipDue == 0 {
-		n.log.Warn("revisions, fencing tokens and cursors from after the snapshots will be issued again, because a member runs release 0.11 or earlier, or has --max-level below 3",
+		n.log.Warn("revisions, fencing tokens and cursors from after the snapshots will be issued again, because a member runs release 0.11 or earlier",
 			"member", datadir.NameOf(d.cannotSkip))
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
 	"github.com/raftcask/raftcask/cluster/internal/triage"
 	"github.com/raftcask/raftcask/fsm"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/restored"
 )
 
@@ -34,7 +33,6 @@ type logReport struct {
 	Earlier    []string `json:"earlier,omitempty"`
 	Readmitted bool     `json:"pardoned,omitempty"` // see quarantine.onProbation
 
-	// Release 0.5 sends none of these.
 	Members      []string  `json:"members,omitempty"`   // of the latest configuration
 	KnownMembers []string  `json:"witnesses,omitempty"` // see quarantine.noteRollback
 	Applied      uint64    `json:"applied,omitempty"`
@@ -52,7 +50,7 @@ func (r *logReport) hasVoter(id string) bool {
 func (g *Group) reportLog() *logReport {
 	applied, servers := g.lastApplied(), g.servers()
 	r := &logReport{End: applied, Term: g.stable.Term(), Readmitted: g.quarantine.onProbation(applied), Applied: applied.Index, Point: g.logs.Point(applied.Index), Manual: g.cfg.OnHeal == nil}
-	r.CanSkip = g.cfg.MaxLevel >= keyspace.LevelHealing // otherwise countVote asks no voter
+	r.CanSkip = true
 	r.Voters, _ = votersOf(servers, "")
 	for _, server := range servers {
 		r.Members = append(r.Members, string(server.ID))

@@ -79,6 +79,7 @@ func (s *raftInstance) establish(ctx context.Context) {
 	}
 	logged := s.group.store.LoggedTime()
 	s.proposer.SetTerm(term)
+	s.beginAtFloor(ctx)
 	s.readyTerm.Store(term)
 	s.group.counters.Elected.Add(1)
 	s.group.wake.Notify()

@@ -13,7 +13,6 @@ import (
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
 	"github.com/raftcask/raftcask/internal/data/downgrade"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // AdminOp is an operation on the membership.
@@ -241,7 +240,7 @@ func (m *membership) removeLocked(ctx context.Context, s *raftInstance, id strin
 // returns an error if the removal has become unsafe meanwhile.
 func (m *membership) drain(ctx context.Context, s *raftInstance, c *memberStates, id string) error {
 	state, answers := c.answers[id]
-	if !answers || state.Impaired != "" || m.group.Level() < keyspace.LevelDeliveries {
+	if !answers || state.Impaired != "" {
 		return nil
 	}
 	limit, cancel := context.WithTimeout(ctx, m.group.drainTime())

@@ -14,6 +14,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
 	"github.com/raftcask/raftcask/cluster/internal/placement"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // bootstrapper founds a new cluster together with the other new nodes.
@@ -127,6 +128,9 @@ func (b *bootstrapper) propose(ctx context.Context) (*datadir.BootstrapSet, erro
 		if err != nil || a.ClusterID != "" || a.Prepared != nil {
 			return nil, err // if that member has agreed to another set, it proposes that set itself
 		}
+		if a.MaxLevel < keyspace.FloorLevel {
+			return nil, errors.New(holdsLevel(datadir.NameOf(m.ID), a.MaxLevel))
+		}
 	}
 	return b.agreeFirst(fresh)
 }
@@ -149,13 +153,18 @@ func (b *bootstrapper) agreeFirst(fresh []datadir.BootstrapMember) (*datadir.Boo
 			set = nil // another node's proposal has arrived meanwhile
 			return nil
 		}
-		id.Prepared = set
+		agree(id, set)
 		return nil
 	})
 	if err == nil && set != nil {
 		b.log.Info("proposing a new cluster", "cluster_id", set.ClusterID, "members", len(set.Members))
 	}
 	return set, err
+}
+
+// agree also promises the floor, so that the first leader need not ask (raftInstance.beginAtFloor).
+func agree(id *datadir.Identity, set *datadir.BootstrapSet) {
+	id.Prepared, id.Format = set, max(id.Format, keyspace.FloorLevel)
 }
 
 // standbysAmong returns the founders whose votes would let one zone stop the cluster.
@@ -324,7 +333,7 @@ func (b *bootstrapper) prepare(set *datadir.BootstrapSet, a *prepareAnswer) erro
 		case b.suspectsCluster(): // the proposing node may have another --join
 			a.refuse("it waits for nodes that may be in a cluster")
 		default:
-			id.Prepared = set
+			agree(id, set)
 		}
 		return nil
 	})

@@ -23,7 +23,6 @@ import (
 // leader raises it in three steps:
 //
 //  1. It asks all members for the highest level that they support, standbys and read replicas too.
-//     A release without levels says nothing, which means 0.
 //  2. Each member promises the level: it writes the number into its identity, as the format of its
 //     directory. From then on, a version that lacks the level refuses to start there.
 //  3. The leader commits the level.
@@ -171,10 +170,14 @@ func (l *levels) raise(ctx context.Context, s *raftInstance, need *downgrade.Nee
 	case err == nil && cause != "":
 		l.log.Info("raised the feature level: the downgrade window is closed, and versions that lack the level can no longer run in this cluster",
 			"level", l.group.Level(), "because", cause)
+		l.wake.Notify() // a new cluster goes on from the floor
 	case err == nil && before.until == 0:
 		l.log.Info("a downgrade is still possible: the feature level rises when a command needs it, with \"raftcask cluster finalize\", or at this time",
 			"level", now.present, "until", l.downgradeUntil().Format(time.RFC3339))
-	case err != nil && ctx.Err() == nil && before.reason != now.reason:
+	case err == nil || ctx.Err() != nil || before.reason == now.reason:
+	case now.present < keyspace.FloorLevel:
+		l.log.Warn("the cluster takes no writes until it has upgraded its data", "level", now.present, "reason", err)
+	default:
 		l.log.Info("the feature level waits: it can rise once every member answers and supports it", "level", now.present, "reason", err)
 	}
 	return err
@@ -191,6 +194,12 @@ func (l *levels) try(ctx context.Context, s *raftInstance, need *downgrade.Need,
 	defer s.changing.Release(1)
 	c := s.examine(ctx)
 	members := l.survey(c, o)
+	if o.present < keyspace.FloorLevel {
+		if o.highest < keyspace.FloorLevel {
+			return "", errors.New(o.reason + memberSteps)
+		}
+		o.highest = keyspace.FloorLevel // so that the last release can still run
+	}
 	if o.highest <= o.present {
 		return "", errors.New(o.reason)
 	}
@@ -206,14 +215,17 @@ func (l *levels) try(ctx context.Context, s *raftInstance, need *downgrade.Need,
 	}
 	for r := range askAll(ctx, l.group.send, slices.Sorted(maps.Keys(c.answers)), promiseRequest{Level: o.highest}) {
 		if r.err != nil {
-			return "", fmt.Errorf("%s has not saved the level: %s", datadir.NameOf(r.id), shortReason(r.err))
+			r.answer.Reason = shortReason(r.err)
 		}
 		if !r.answer.OK {
-			return "", fmt.Errorf("%s has not saved the level: %s", datadir.NameOf(r.id), r.answer.Reason)
+			return "", fmt.Errorf("%s has not saved the level: %s; \"raftcask cluster status\" shows what it needs", datadir.NameOf(r.id), r.answer.Reason)
 		}
 	}
 	return cause, l.commit(ctx, s, o.term, o.highest)
 }
+
+// memberSteps follows the members that keep the level below the floor.
+const memberSteps = `: start each such member with this version, or remove it with "raftcask cluster remove NAME"`
 
 // survey returns the members, and notes the highest level that all of them support, and who holds
 // the level there.
@@ -246,7 +258,7 @@ func holdsLevel(name string, level int) string {
 
 // finalize closes the downgrade window for an operator.
 func (l *levels) finalize(ctx context.Context, s *raftInstance) (AdminResult, error) {
-	if level := l.group.Level(); level < keyspace.KnownLevel {
+	for level := l.group.Level(); level < keyspace.KnownLevel; level = l.group.Level() { // the floor is a step of its own
 		err := l.raise(ctx, s, &downgrade.Need{Level: level + 1, By: `"raftcask cluster finalize"`})
 		if l.group.Level() == level && (errors.Is(err, ErrNotLeader) || errors.Is(err, ErrNoLeader)) {
 			return AdminResult{}, err
@@ -258,15 +270,13 @@ func (l *levels) finalize(ctx context.Context, s *raftInstance) (AdminResult, er
 	return AdminResult{Done: true, Message: fmt.Sprintf("the feature level is %d, and a downgrade to an earlier version is not possible", l.group.Level())}, nil
 }
 
-// commit writes the level. Clients may have stored a stray meanwhile, and in another term the
-// cluster may have other members. So it checks both where no write can come in between.
+// commit writes the level. In another term the cluster may have other members, so it checks the
+// term where no write can come in between.
 func (l *levels) commit(ctx context.Context, s *raftInstance, term uint64, level int) error {
 	var refusal error
 	errs := l.group.Propose(ctx, 1, 0, func(tx *Tx, _ int) {
 		if now, _ := s.leading(); now != term {
 			refusal = errors.New("the leader has changed")
-		} else if tx.CountKeys().Strays > 0 {
-			refusal = errors.New("a client has just stored a key with the reserved prefix")
 		} else {
 			_ = tx.Put(keyspace.Level, keyspace.FormatLevel(level), 0) // a failure is the operation's outcome
 		}
@@ -295,7 +305,7 @@ func (l *levels) noStray() error {
 			}
 		})
 	}
-	return fmt.Errorf("the key %.200q begins with the reserved prefix %q: rename or delete it (such keys: %d)", l.stray, keyspace.Prefix, strays)
+	return fmt.Errorf("the key %.200q begins with the reserved prefix %q: save its value, and delete it with DEL (such keys: %d)", l.stray, keyspace.Prefix, strays)
 }
 
 // latest returns the outlook if this node leads and has one for the present level, and otherwise the
@@ -359,7 +369,7 @@ func (s awakeStore) WantLevel(need downgrade.Need) bool {
 // refusal returns why this leader does not add a node that supports at most the given level,
 // or "" if that level is enough.
 func (l *levels) refusal(supported int) string {
-	promised := l.group.identity.Get().Format
+	promised := max(l.group.identity.Get().Format, keyspace.FloorLevel)
 	if supported >= promised {
 		return ""
 	}

@@ -19,7 +19,7 @@ import (
 
 // heldLevels gives each node the highest level, except the node that it names.
 type heldLevels struct {
-	held    atomic.Value // the name of the node that stays at level 0
+	held    atomic.Value // the name of the node that stays at the floor
 	answers atomic.Pointer[func(op string, a answerFields)]
 }
 
@@ -32,7 +32,7 @@ func holding(name string) *heldLevels {
 func (l *heldLevels) install(cfg *Config) {
 	cfg.Peers = answers{cfg.Peers, &l.answers}
 	if cfg.NodeID == l.held.Load() {
-		cfg.MaxLevel = -1
+		cfg.MaxLevel = keyspace.FloorLevel
 	}
 }
 
@@ -82,8 +82,8 @@ func (c *testCluster) awaitWaiting(reason string) {
 		clustertest.Until(c.t, time.Minute, func() error {
 			ctx, cancel := needed(c.t)
 			defer cancel()
-			err, status := n.NeedLevel(ctx, 1), n.ClusterStatus(context.Background())
-			if err == nil || status.Level != 0 {
+			err, status := n.NeedLevel(ctx, keyspace.KnownLevel), n.ClusterStatus(context.Background())
+			if err == nil || status.Level > keyspace.FloorLevel {
 				c.t.Fatalf("%s has the level, although %s", n.id, reason)
 			}
 			if !strings.Contains(err.Error(), reason) || !strings.Contains(status.LevelWaits, reason) {
@@ -118,7 +118,7 @@ func TestLevelWaitsForEveryMember(t *testing.T) {
 				_, err := c.leader().Administer(t.Context(), AdminRequest{Op: AdminTransfer, Node: leader})
 				return err
 			})
-			c.awaitWaiting("n3 supports only level 0")
+			c.awaitWaiting("n3 supports only level 7")
 		}
 		l.held.Store("n4")
 		standby := c.mustStart("n4", "", 0, c.node("n1").GossipAddr())
@@ -126,11 +126,11 @@ func TestLevelWaitsForEveryMember(t *testing.T) {
 		n3 := c.node("n3")
 		c.kill(n3)
 		c.restart(n3)
-		c.awaitWaiting("n4 supports only level 0")
+		c.awaitWaiting("n4 supports only level 7")
 		c.kill(standby)
 		c.awaitWaiting("n4 does not answer")
 		for _, n := range c.running() {
-			if format := n.identity.Get().Format; format != 0 {
+			if format := n.identity.Get().Format; format != keyspace.FloorLevel {
 				t.Errorf("%s has promised level %d too early", n.id, format)
 			}
 		}
@@ -146,7 +146,7 @@ func TestNodeBelowTheLevelCannotJoin(t *testing.T) {
 		c, leader, _, _ := threeNodes(t, holding("n4").install)
 		c.awaitLevel()
 		old := c.mustStart("n4", "", 0, leader.GossipAddr())
-		old.awaitReason(t, fmt.Sprintf("has agreed to feature level %d, and this node supports only level 0", keyspace.KnownLevel))
+		old.awaitReason(t, fmt.Sprintf("has agreed to feature level %d, and this node supports only level 7", keyspace.KnownLevel))
 		if id := old.identity.Get(); id.ClusterID != "" || len(leader.group.instance().servers()) != 3 {
 			t.Errorf("the node has joined: %+v", id)
 		}
@@ -166,43 +166,6 @@ func TestLevelNeverFalls(t *testing.T) {
 		c.kill(follower)
 		c.awaitReady(c.restart(follower))
 		c.awaitLevel()
-	})
-}
-
-func TestLevelWaitsForAStray(t *testing.T) {
-	t.Parallel()
-	clustertest.InVirtualTime(t, func(t *testing.T) {
-		l := holding("n3")
-		c, _, _, _ := threeNodes(t, l.install)
-		const stray = keyspace.Prefix + "level"
-		c.write(stray, "1")
-		l.release(c)
-		c.awaitWaiting(`the key "\x00raftcask:level" begins with the reserved prefix`)
-		if keys := c.leader().Status(t.Context()).Keys; keys != 1 {
-			t.Errorf("%d keys, want the stray", keys)
-		}
-		clustertest.Until(t, time.Minute, func() error {
-			return errors.Join(c.leader().group.Propose(t.Context(), 1, 0, func(tx *Tx, _ int) { _ = tx.Delete([]byte(stray)) })...)
-		})
-		c.finalize()
-	})
-}
-
-// TestStrayThatArrivesWithThePromisesIsNotHidden: the leader has already looked for strays.
-func TestStrayThatArrivesWithThePromisesIsNotHidden(t *testing.T) {
-	t.Parallel()
-	clustertest.InVirtualTime(t, func(t *testing.T) {
-		l := holding("n3")
-		c, _, _, _ := threeNodes(t, l.install)
-		l.answers.Store(new(func(op string, _ answerFields) {
-			for _, n := range c.running() {
-				if op == opPromise && n.group.IsLeader() {
-					_ = tryPut(n, keyspace.Prefix+"late", "mine") // if this fails, the test does
-				}
-			}
-		}))
-		l.release(c)
-		c.awaitWaiting(`\x00raftcask:late`)
 	})
 }
 
@@ -228,7 +191,7 @@ func TestCrashAtEachStepOfRaisingTheLevel(t *testing.T) {
 			c.write("k", "v")
 			for _, name := range step.promised {
 				if name == "n3" { // otherwise the leader would go on by itself
-					l.answers.Store(new(func(_ string, a answerFields) { delete(a, "max_level") }))
+					l.answers.Store(new(refusePromises))
 				}
 				must(t, c.node(name).identity.Promise(keyspace.KnownLevel))
 			}

@@ -131,13 +131,19 @@ func (m *membership) welcome(ctx context.Context, s *raftInstance, servers []raf
 	if reason := m.levels.refusal(a.MaxLevel); reason != "" {
 		return m.refuse(ctx, node, reason)
 	}
+	if a.Floor == 0 {
+		status, err := ask(ctx, m.group.send, node.ID, statusRequest{})
+		if err != nil {
+			return err
+		}
+		if status.isBeforeLastRelease() {
+			return m.refuse(ctx, node, tooOld)
+		}
+	}
 	level := m.group.identity.Get().Format
 	joins, err := ask(ctx, m.group.send, node.ID, welcomeRequest{ClusterID: m.group.clusterID(), Level: level, Healing: healing})
 	if err != nil {
 		return err
-	}
-	if joins.OK && joins.MaxLevel < level { // an older version, which ignores the level, has been started meanwhile
-		return m.refuse(ctx, node, m.levels.refusal(joins.MaxLevel))
 	}
 	if !joins.OK {
 		return fmt.Errorf("it does not want to join: %s", joins.Reason)

@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -85,7 +84,7 @@ func (g *Group) speeds() speeds {
 		if !known || id == v.self || (peer.quarantined && id != leader) || time.Since(peer.heard) >= heardLately {
 			continue
 		}
-		if peer.syncs.Count == 0 { // an earlier release tells no syncs, and most likely has the same kind of disk
+		if peer.syncs.Count == 0 { // it has not synced yet, and most likely has the same kind of disk
 			peer.syncs.Usual, peer.delays = v.of[v.self].syncs.Usual, g.monitor.report()
 			peer.delays.Unanswered = false
 		}
@@ -153,11 +152,7 @@ func (g *Group) keepPace() {
 		g.pace.followTrips(v)
 		g.timeouts.SetPace(v.electionSync(), g.pace.farthest())
 		g.monitor.look(v, leader, g.pace.farthest())
-		reads, writes := v.gaps(leader)
-		if writes > 0 && g.Level() < keyspace.LevelBinaryEntries { // the transport has no pipeline
-			writes = 0
-		}
-		g.pace.setGaps(reads, writes)
+		g.pace.setGaps(v.gaps(leader))
 		g.pace.followLeader(v, leader)
 		g.followDisks(v, leader)
 	})

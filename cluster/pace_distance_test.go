@@ -26,7 +26,7 @@ func (p farPeers) Call(ctx context.Context, addr string, ch Channel, req []byte)
 // farNodes returns three nodes that have measured the round trips between them.
 func farNodes(t *testing.T) (c *testCluster, leader, a, b *testNode) {
 	clustertest.Delay(t, testTrip/2)
-	c, leader, a, b = threeNodes(t, func(cfg *Config) { cfg.Peers, cfg.MaxLevel = farPeers{cfg.Peers}, keyspace.KnownLevel })
+	c, leader, a, b = threeNodes(t, func(cfg *Config) { cfg.Peers = farPeers{cfg.Peers} })
 	clustertest.While(t, "requests do not overlap", func() bool {
 		return slices.ContainsFunc(c.running(), func(n *testNode) bool { return n.group.Gap() == 0 || n.group.Level() < keyspace.KnownLevel })
 	})
@@ -101,7 +101,7 @@ func TestRequestsOverlapOnlyWhereTheRoundTripDominates(t *testing.T) {
 func TestNearNodesWaitForEachAnswer(t *testing.T) {
 	t.Parallel()
 	clustertest.InVirtualTime(t, func(t *testing.T) {
-		_, leader, follower, _ := threeNodes(t, func(cfg *Config) { cfg.MaxLevel = keyspace.KnownLevel })
+		_, leader, follower, _ := threeNodes(t, nil)
 		time.Sleep(5 * time.Second)
 		if _, known := leader.RoundTrip(follower.ID()); !known || leader.group.Gap() != 0 || (replicas{leader.group}).Far(follower.ID()) {
 			t.Errorf("the round trip is known: %v; the gap is %s", known, leader.group.Gap())

@@ -39,10 +39,10 @@ type peerTimes struct {
 // peerTime is the speed of one node.
 type peerTime struct {
 	roundTrip   time.Duration
-	syncs       disklog.SyncTimes // zero from an earlier release
-	quarantined bool              // it answers, but takes no part in majorities, or has no room for writes
-	backlog     time.Duration     // see Group.Backlog; 0 unless the node leads
-	slowCommits bool              // see replicas.Far
+	syncs       disklog.SyncTimes
+	quarantined bool          // it answers, but takes no part in majorities, or has no room for writes
+	backlog     time.Duration // see Group.Backlog; 0 unless the node leads
+	slowCommits bool          // see replicas.Far
 	delays      delayReport
 	heard       time.Time
 }

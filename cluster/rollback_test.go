@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -13,17 +14,17 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/watermark"
 )
 
-// withoutWatermarks makes the node that holds the level back hear no watermarks, like a release
-// before them.
+// withoutWatermarks makes one node hear no watermarks and tell no level, like a release before
+// them.
 type withoutWatermarks struct {
 	Peers
-	levels *heldLevels
-	self   string
+	old  *atomic.Value // the name of that node
+	self string
 }
 
 func (p withoutWatermarks) Call(ctx context.Context, addr string, ch Channel, req []byte) ([]byte, error) {
 	to, _, _ := strings.Cut(addr, "@")
-	if held := p.levels.held.Load(); ch != Control || held != p.self && held != datadir.NameOf(to) {
+	if held := p.old.Load(); ch != Control || held != p.self && held != datadir.NameOf(to) {
 		return p.Peers.Call(ctx, addr, ch, req)
 	}
 	strip := func(data []byte, err error) ([]byte, error) {
@@ -32,6 +33,10 @@ func (p withoutWatermarks) Call(ctx context.Context, addr string, ch Channel, re
 			return data, err
 		}
 		delete(fields, "marks")
+		if p.self != p.old.Load() {
+			delete(fields, "max_level")
+			delete(fields, "floor")
+		}
 		return json.Marshal(fields)
 	}
 	req, err := strip(req, nil)
@@ -45,10 +50,10 @@ func (p withoutWatermarks) Call(ctx context.Context, addr string, ch Channel, re
 func TestMachineThatWasRolledBackToAnEarlierReleaseLosesNoWrite(t *testing.T) {
 	t.Parallel()
 	clustertest.InVirtualTime(t, func(t *testing.T) {
-		l := holding("n1")
+		l, old := holding("n1"), new(atomic.Value)
 		c := newTestCluster(t, func(cfg *Config) {
 			l.install(cfg)
-			cfg.Peers = withoutWatermarks{cfg.Peers, l, cfg.NodeID}
+			cfg.Peers = withoutWatermarks{cfg.Peers, old, cfg.NodeID}
 		})
 		nodes := c.three()
 		c.spread("first")
@@ -69,12 +74,13 @@ func TestMachineThatWasRolledBackToAnEarlierReleaseLosesNoWrite(t *testing.T) {
 
 		goBack()
 		l.held.Store("n1")
+		old.Store("n1")
 		away = c.mustStart(away.id, away.peerAddr, 3)
 		restored = c.mustStart(restored.id, restored.peerAddr, 3)
-		if err := away.Meet(t.Context(), restored.ID()); err == nil || !strings.Contains(err.Error(), "rolled back") {
+		if err := away.Meet(t.Context(), restored.ID()); err == nil || !strings.Contains(err.Error(), "supports only level 0") {
 			t.Errorf("a connection to it would be used: %v", err)
 		}
-		if st := away.ClusterStatus(t.Context()).Nodes[0]; !strings.Contains(st.Problem, "a version as new") {
+		if st := away.ClusterStatus(t.Context()).Nodes[0]; !strings.Contains(st.Problem, "a release before 0.12") {
 			t.Errorf("the status of %s says %q", st.ID, st.Problem)
 		}
 

@@ -165,9 +165,6 @@ func (s *raftInstance) compareDisks(others []string) (fullest engine.Fullness, s
 		if r.err != nil || a.Quarantined {
 			continue
 		}
-		if a.Fullness == engine.Full && a.ReserveUse == engine.ReserveAmple { // release 0.9 does not report it
-			a.ReserveUse = engine.ReserveExhausted
-		}
 		all, uses = append(all, a.Fullness), append(uses, a.ReserveUse)
 		if a.Fullness == engine.HasRoom && a.LastIndex >= latest {
 			successor, latest = id, a.LastIndex

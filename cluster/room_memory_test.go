@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // longKey takes about 1 KiB in the index.
@@ -65,7 +64,7 @@ func TestDefaultLimitCountsOnceTheClusterHasBeenBelowIt(t *testing.T) {
 	t.Parallel()
 	clustertest.InVirtualTime(t, func(t *testing.T) {
 		var limit MemoryLimit
-		c, n := oneNode(t, func(cfg *Config) { cfg.MaxLevel, cfg.Limits.Memory = keyspace.KnownLevel, limit })
+		c, n := oneNode(t, func(cfg *Config) { cfg.Limits.Memory = limit })
 		restart := func() {
 			c.kill(n)
 			n = c.mustStart("n1", n.peerAddr, 1)

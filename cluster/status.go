@@ -58,9 +58,8 @@ type Status struct {
 	Problem  string `json:"problem,omitempty"`
 	Restarts uint64 `json:"raft_restarts"`
 	// Disk is nil unless the data directory has a fault, or was healed within the last day.
-	Disk *DiskState `json:"disk,omitempty"`
-	// Memory is the zero value if the node is of a release without a limit for it.
-	Memory Memory `json:"memory,omitzero"`
+	Disk   *DiskState `json:"disk,omitempty"`
+	Memory Memory     `json:"memory,omitzero"`
 	// Insecure: the node accepts nodes without the secret.
 	Insecure bool `json:"insecure,omitempty"`
 	// Level is the feature level in the node's data, and MaxLevel the highest one that it supports.

@@ -260,7 +260,7 @@ func (r *received) adopt() error {
 
 // facts returns the attributes for the log.
 func (r *received) facts() []any {
-	sent := cmp.Or(r.sent, &snapshotinfo.Sending{Reason: "the sender's log lacks entries that this node needs", Unmerged: "the sender runs release 0.11 or earlier"})
+	sent := cmp.Or(r.sent, new(snapshotinfo.Sending))
 	facts := []any{"reason", sent.Reason, "bytes", r.meta.Size, "took", time.Since(r.began).Round(time.Millisecond), "merged", sent.Unmerged == ""}
 	if sent.Unmerged != "" {
 		facts = append(facts, "because", sent.Unmerged)

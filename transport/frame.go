@@ -36,7 +36,7 @@ type frame struct {
 	// 0 for none. In a reply it is the time when the reply was queued.
 	time time.Duration
 	// status is that of a reply. In a request it is the age, in ageUnits: how long the caller has
-	// waited with it (wait.Arrival). Releases up to 0.7 send 0 there, and ignore it.
+	// waited with it (wait.Arrival).
 	status  byte
 	payload []byte
 }

@@ -122,6 +122,7 @@ func (p *Proposer) entryTx(b *builder) *Tx {
 		overlay:  b.overlay,
 		entry:    b.entry,
 		maxValue: p.opts.MaxValueBytes,
+		gate:     p.gate(),
 		disks:    diskSpace{fullness: p.store.Fullness()},
 		long:     longRole{other: p.long.running.Load(), queued: &p.long.queued},
 		progress: &p.progress,

@@ -22,9 +22,9 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// Flush deletes all records of a scope, in a time that does not depend on how many are stored. The
-// caller must have checked for feature level 2. As with Clear, the operation must begin its entry,
-// so it is evaluated again in the next entry if this one has effects of earlier operations.
+// Flush deletes all records of a scope, in a time that does not depend on how many are stored. As
+// with Clear, the operation must begin its entry, so it is evaluated again in the next entry if this
+// one has effects of earlier operations.
 func (tx *Tx) Flush(scope keyspace.Scope) error {
 	tx.op.noteFlush()
 	tx.overlay.flushedBy = tx.entry

@@ -153,14 +153,17 @@ func (tx *Tx) evaluate(eval func(*Tx, int), i int, afterRead bool, entryBytes in
 	return result
 }
 
-// acceptOp returns why the operation that has just run is refused, or nil. It checks the disks, the
-// size of the entry, the memory and the running long command, in this order. The last two checks
-// also account for the operation's effects, which begin at firstEffect.
+// acceptOp returns why the operation that has just run is refused, or nil. It checks the floor, the
+// disks, the size of the entry, the memory and the running long command, in this order. The last two
+// checks also account for the operation's effects, which begin at firstEffect.
 func (tx *Tx) acceptOp(onlyReads bool, firstEffect, entryBytes int) error {
 	if tx.op.refusal != nil {
 		return tx.op.refusal
 	}
 	failed := tx.op.failed()
+	if tx.gate != nil && !failed && !tx.onlyDeletes(firstEffect) {
+		return tx.gate
+	}
 	if !onlyReads {
 		oversized := tx.entry.bytes() > entryBytes
 		if !tx.disks.accepts(failed, oversized, (*entryFacts)(tx)) {

@@ -271,7 +271,7 @@ func (e *Executor) route(ctx context.Context, calls []command.Call, maxBytes int
 	switch {
 	case e.local.group.IsLeader():
 		return e.lead(ctx, calls, maxBytes, limit)
-	case e.hasLevel(keyspace.LevelReceipts):
+	case e.hasLevel(keyspace.FloorLevel): // below it, the leader could not store a receipt
 		return e.follow(ctx, calls, maxBytes, limit)
 	}
 	return e.sendPlain(ctx, calls, maxBytes, limit.TryDeadline())

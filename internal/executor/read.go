@@ -115,7 +115,7 @@ func (l local) logExpiry(ctx context.Context, tx *reader, calls []command.Call, 
 		err = l.advanceTime(ctx, env.KeepsExpired, limit)
 	}
 	switch {
-	case errors.Is(err, engine.ErrNoSpace) && !env.KeepsExpired:
+	case (errors.Is(err, engine.ErrNoSpace) || errors.Is(err, cluster.ErrBelowFloor)) && !env.KeepsExpired:
 		env.KeepsExpired = true // the time in the log may be late enough already
 		return false, nil
 	case lists && !env.KeepsExpired: // after a passing failure, a list shows the key a moment longer

@@ -102,6 +102,8 @@ func (v *supervisor) stopForRestart(ctx context.Context, s *Server, why *restart
 	defer done()
 	switch fault := datadir.FaultOf(why.damage); {
 	case why.healing != nil:
+	case errors.Is(why.damage, cluster.ErrOldMember):
+		return "", why.damage
 	case s.guard.Replaced() && !s.cfg.ManualRepair && len(s.cfg.Join) > 0:
 		s.log.Warn("the data directory was replaced while the node ran; the node restarts with the new directory", "dir", s.cfg.DataDir)
 		why.damage = nil

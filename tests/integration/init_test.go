@@ -63,8 +63,8 @@ func TestOneConfigurationServesEveryStart(t *testing.T) {
 	want(0, "kept", at(n2, "get", "k", "--timeout", "1m"))
 }
 
-func TestInitFindsAClusterOfRelease02(t *testing.T) {
+func TestInitFindsAClusterOfRelease012(t *testing.T) {
 	t.Parallel()
-	n := startOldCluster(t).Nodes[0]
+	n := startOldCluster(t, "0.12", 7).Nodes[0]
 	mustSay(t, 0, n.ClusterIDOnDisk()+" exists; nothing was changed", "cluster", "init", "--addr", n.Resp)
 }

@@ -2,7 +2,6 @@ package integration
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -137,47 +136,5 @@ func wantRisingPairs(t *testing.T, file string) {
 		if err != nil || began != ended || began <= last {
 			t.Fatalf("after token %d come %d and %d: %v", last, began, ended, err)
 		}
-	}
-}
-
-// A node of 0.11 refuses the waiters' watches there. In the line, each would delay the lock until
-// its next poll.
-func TestWaitersInAnotherDatabaseOfRelease011StayOutOfTheLine(t *testing.T) {
-	t.Parallel()
-	c := harness.NewCluster(t, 1)
-	n := c.Nodes[0]
-	n.Program = harness.Release(t, "0.11")
-	c.StartAll()
-	c.WaitReady()
-	awaitStatus(t, n, "feature level 7")
-	db, err := client.New(client.Options{Addrs: c.Addrs(), Database: 1})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer db.Close()
-	held, err := lock.Acquire(t.Context(), db, "k", time.Minute)
-	if err != nil {
-		t.Fatal(err)
-	}
-	led := make(chan error)
-	go func() {
-		led <- lock.Lead(t.Context(), db, "k", time.Minute, func(context.Context, int64) error { return nil })
-	}()
-	hasLine := func(want int64) func() error {
-		return func() error {
-			got, _ := db.Do(t.Context(), "EXISTS", "k:lock-line")
-			if joined, _ := db.Do(t.Context(), "EXISTS", "k:lock-state"); got != want || joined != int64(1) {
-				return fmt.Errorf("EXISTS says %v of the line, and %v of its state", got, joined)
-			}
-			return nil
-		}
-	}
-	harness.Eventually(t, time.Minute, "the waiter has left the line", hasLine(0))
-	n.Stop()
-	n.Program = ""
-	n.Start()
-	harness.Eventually(t, time.Minute, "the waiter has joined after the upgrade", hasLine(1))
-	if err := errors.Join(held.Release(), <-led); err != nil {
-		t.Error(err)
 	}
 }

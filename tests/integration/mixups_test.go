@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
@@ -40,36 +39,6 @@ func TestChaosMixups(t *testing.T) {
 }
 
 var mixupFlags = append(slices.Clone(harness.SmallFiles), "--replace-after", "2s")
-
-// TestChaosDisksBesideRelease04 has the three faults of a disk in a cluster that is being upgraded.
-// Nothing heals there, so the test does what the manual asks of the operator.
-func TestChaosDisksBesideRelease04(t *testing.T) {
-	harness.OnlyInChaos(t)
-	c := harness.NewCluster(t, 3, mixupFlags...)
-	c.Nodes[0].Program = harness.Release(t, "0.4")
-	c.StartAll()
-	c.WaitReady()
-	awaitStatus(t, c.Nodes[1], "feature level 2")
-	mixUp(t, c, harness.ChaosDuration(t, 0)/8, []mixup{
-		{"a disk is empty", comeBackEmpty}, {"a directory is set back", travelBack}, {"a file is damaged", comeBackDamaged},
-	})
-}
-
-// comeBackDamaged expects a node that cannot heal.
-func comeBackDamaged(c *harness.Cluster, rng *rand.Rand, _ *harness.Writers) {
-	victim := c.Nodes[rng.IntN(len(c.Nodes))]
-	victim.Kill()
-	if err := os.WriteFile(filepath.Join(datadir.Group(victim.Data), "cask", "MANIFEST"), []byte("rotten"), 0o600); err != nil {
-		c.T.Fatal(err)
-	}
-	victim.Start()
-	if code, err := victim.Wait(harness.ReadyTimeout); code != 1 || err != nil {
-		c.T.Fatalf("the damaged node %s ends with %d, %v", victim.ID, code, err)
-	}
-	victim.RemoveData()
-	victim.Start()
-	takeIn(c, victim)
-}
 
 // mixUp does all mix-ups in a random order, in rounds, while writers write.
 func mixUp(t *testing.T, c *harness.Cluster, length time.Duration, mixups []mixup) {

@@ -236,22 +236,6 @@ func TestBackupAndRestoreReportNoFalseSuccess(t *testing.T) {
 	check("test ! -e new", 0, "")
 }
 
-func TestBackupOfAMixedClusterOpensUnderRelease02(t *testing.T) {
-	t.Parallel()
-	c := startOldCluster(t)
-	c.MustWrite("k", 20, c.Nodes...)
-	n, dir := c.Follower(), filepath.Join(c.Dir, "backup")
-	mustSay(t, 1, "a version without backups over the network", "backup", dir, "--addr", n.Resp)
-	changeProgram(t, c, n, "", "--max-level=0")
-	backUp(t, dir, c.AddrList())
-	old := harness.Release(t, "0.2")
-	changeProgram(t, c, n, old)
-	if o := bash(t, c, old+" recover --backup backup/base-* by-old"); o.Code != 0 {
-		t.Errorf("the last release refuses the backup: %v", o)
-	}
-	c.MustHave("k", 20, startRestored(t, c, dir, "r1", old))
-}
-
 // TestCommandsOfTheBackupPage runs them in order. A function stands in for kubectl. The sections
 // that flush the cluster or need a bucket have tests of their own.
 func TestCommandsOfTheBackupPage(t *testing.T) {

@@ -82,23 +82,6 @@ func TestSubscribersOfAllNodesAreCounted(t *testing.T) {
 	}
 }
 
-func TestSubscribersAreCountedOnceTheLastOldNodeIsUpgraded(t *testing.T) {
-	t.Parallel()
-	c := harness.NewCluster(t, 3)
-	old, one, two := c.Nodes[0], c.Nodes[1], c.Nodes[2]
-	old.Program = harness.Release(t, "0.3")
-	c.StartAll()
-	c.WaitReady()
-	awaitPublishing(t, one)
-	onOld, onOne := listenOn(t, old, "SUBSCRIBE", "news"), listenOn(t, one, "SUBSCRIBE", "news")
-	wantReply(t, one.Ask("PUBLISH", "news", "m"), int64(1))
-	wantPayload(t, onOld, "m")
-	wantPayload(t, onOne, "m")
-	changeProgram(t, c, old, "")
-	finalize(t, two)
-	awaitReply(t, two, "PUBSUB NUMSUB news", "[news 1]")
-}
-
 func TestOneClusterAnswersAsRedis(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)

@@ -104,39 +104,3 @@ func TestSDKNeitherLosesNorRepeatsJobsInAnElectionOverTLS(t *testing.T) {
 	awaitLength(t, c.Leader(), "queue:abandoned", 1) // by now, any earlier job would be back too
 	wantReply(t, c.Leader().Ask("LLEN", "queue:a"), int64(0))
 }
-
-func TestSDKPopsProtectedJobsBesideRelease010(t *testing.T) {
-	t.Parallel()
-	old := harness.Release(t, "0.10")
-	c := harness.NewCluster(t, 3, "--redeliver", "queue:*")
-	for _, n := range c.Nodes {
-		n.Program = old
-	}
-	c.StartAll()
-	c.WaitReady()
-	awaitStatus(t, c.Nodes[0], "feature level 7")
-	upgrade := func(n *harness.Node) {
-		n.Stop()
-		n.Program = ""
-		n.Start()
-		n.WaitReady()
-	}
-	follower := c.Follower()
-	upgrade(follower)
-	forwarded := harness.DialRedis(t, follower.Resp)
-	forwarded.Do("CLIENT", "CAPA", "REDELIVER")
-	forwarded.Do("RPUSH", "queue:a", "job")
-	for range 2 {
-		wantReply(t, forwarded.Do("ONCE", "ack:slot", "1", "LPOP", "queue:a"), "job")
-	}
-	db, leader := harness.OpenSDK(t, c.Addrs()), c.Leader()
-	for _, n := range append(c.Others(follower, leader), leader) {
-		popEachOnce(t, db, func() { upgrade(n) })
-	}
-
-	follower.Ask("RPUSH", "queue:a", "job")
-	harness.RunShell(t, t.TempDir(), old+" do LPOP queue:a --addr "+c.AddrList())
-	abandonJob(t, c)
-	awaitLength(t, follower, "queue:abandoned", 1)
-	wantReply(t, follower.Ask("LLEN", "queue:a"), int64(0))
-}

@@ -153,11 +153,11 @@ func TestSnapshotOverASlowLinkSurvivesTheDeathOfItsSender(t *testing.T) {
 	}
 }
 
-func TestRelease011SendsAndReceivesSnapshots(t *testing.T) {
+func TestRelease012SendsAndReceivesSnapshots(t *testing.T) {
 	t.Parallel()
 	c := harness.NewCluster(t, 3, shortLog...)
 	old, now := c.Nodes[0], c.Nodes[1]
-	old.Program = harness.Release(t, "0.11")
+	old.Program = harness.Release(t, "0.12")
 	c.StartAll()
 	c.WaitReady()
 	db := harness.OpenSDK(t, c.Addrs()).Client
@@ -177,5 +177,5 @@ func TestRelease011SendsAndReceivesSnapshots(t *testing.T) {
 		c.WaitReady()
 		awaitEqualDigests(t, c.Nodes...)
 	}
-	now.AwaitLog("sent a snapshot", "merged=true", `merged=false because="the sender runs release 0.11 or earlier"`)
+	now.AwaitLog("sent a snapshot", "merged=true")
 }

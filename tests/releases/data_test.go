@@ -20,6 +20,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/raftcask/raftcask/bitcask/engine"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // An archive holds:
@@ -119,6 +120,25 @@ func TestClustersOpenWholeAndTheirBackupsContinue(t *testing.T) {
 			want.LevelThree.wantSameIDs(t, nodes)
 		}
 		wantWhole(t, p.recoverFrom(t, backup), want, want.Cluster)
+	})
+}
+
+func TestClustersAndBackupsRiseByThemselvesAndTakeWrites(t *testing.T) {
+	p := current(t)
+	eachArchive(t, func(t *testing.T, home string, want *stored) {
+		nodes := newNodes(t, home, 3)
+		moveAddresses(t, nodes, want.Addresses)
+		p.serve(t, nodes, secretFlags(home)...)
+		for _, n := range append(nodes, p.recoverFrom(t, filepath.Join(home, "backup"))) {
+			c := n.client(t)
+			must(t, c.Incr(t.Context(), "after the upgrade").Err())
+			eventually(t, func() error {
+				if info, err := c.Info(t.Context(), "raft").Result(); !strings.Contains(info, fmt.Sprint("raft_feature_level:", keyspace.FloorLevel)) {
+					return errors.Join(err, errors.New(info))
+				}
+				return nil
+			})
+		}
 	})
 }
 

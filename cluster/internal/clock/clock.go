@@ -117,7 +117,7 @@ func (c *Clock) Doubt() time.Duration { return time.Duration(c.doubt.Load()) }
 // Reading is what the clocks of a node showed.
 type Reading struct {
 	Cluster int64 `json:"cluster,omitempty"` // 0: not known
-	Wall    int64 `json:"wall,omitempty"`    // 0: the node runs an older version, which does not send it
+	Wall    int64 `json:"wall,omitempty"`    // 0 if it does not count
 }
 
 // Read returns what this node's clocks show.

@@ -104,9 +104,6 @@ func (b *Book) Forget(members []raft.Server) {
 	})
 }
 
-// JoinsParts implements saferaft.Addresses.
-func (b *Book) JoinsParts(id string) bool { return b.Get(id).JoinsParts }
-
 // Get returns what is known about a node. The result is empty if the node was never seen.
 func (b *Book) Get(id string) Member {
 	b.mu.Lock()

@@ -29,7 +29,7 @@ func TestNodeStartsAgainWhenNamesCanBeResolved(t *testing.T) {
 // gossips was too long.
 func TestNodeWithLongAddressesStartsAgain(t *testing.T) {
 	g := New(clustertest.Quiet(), NewBook("n1"))
-	self := Member{ID: "n1", Expect: 3, Decompresses: true, JoinsParts: true}
+	self := Member{ID: "n1", Expect: 3, NonVoter: true}
 	longest := 0
 	for length := range 1000 {
 		self.PeerAddr = strings.Repeat("a", length)

@@ -163,7 +163,7 @@ func (to *commitNotifier) send(target raft.ServerAddress, req *raft.AppendEntrie
 		return
 	}
 	to.hangUp()
-	if t.call(to.id, target, req, new(raft.AppendEntriesResponse)) != nil || !t.far(to.id) {
+	if t.call(to.id, req, new(raft.AppendEntriesResponse)) != nil || !t.far(to.id) {
 		return
 	}
 	to.wire = t.wires.take(to.id)

@@ -40,7 +40,7 @@ func BenchmarkSnapshotOnTheWire(b *testing.B) {
 func sendOnTheWire(b *testing.B, data []byte, rate int) {
 	receiver := transportOver(clustertest.NewTCPLayer(b, "127.0.0.1:0"))
 	sender := transportOver(slowLayer{clustertest.NewTCPLayer(b, "127.0.0.1:0"), rate})
-	sender.knows("r", receiver, false)
+	sender.knows("r", receiver)
 	defer func() { _, _ = sender.Close(), receiver.Close() }()
 	go func() {
 		for {

@@ -107,7 +107,7 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 
 // far reports whether requests to a node overlap.
 func (t *Transport) far(id raft.ServerID) bool {
-	return t.wires.allowed.Load() && t.logs.Far(string(id))
+	return t.logs.Far(string(id))
 }
 
 // AppendEntries sends a request, and does not wait for the answer. After an error, raft closes the

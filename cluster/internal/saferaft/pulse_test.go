@@ -105,7 +105,7 @@ func TestNodeThatReturnsGetsEntriesAtOnce(t *testing.T) {
 			t.Fatalf("raft is told while the node is away: %v", err)
 		case <-time.After(time.Second):
 		}
-		sender.knows("r", receiver, false)
+		sender.knows("r", receiver)
 		heartbeat := send(followedTerm, 0)
 		rpc := <-receiver.Consumer()
 		rpc.Respond(&raft.AppendEntriesResponse{Success: true}, nil)

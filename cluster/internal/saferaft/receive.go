@@ -54,7 +54,6 @@ func (t *Transport) admit(rpc raft.RPC) {
 		t.wrapSnapshot(&rpc)
 	}
 	if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
-		codec.JoinParts(req)
 		t.Committed.Store(max(t.Committed.Load(), req.LeaderCommitIndex))
 	}
 	if err := t.logs.CheckRequest(rpc.Command); err != nil {

@@ -22,7 +22,7 @@ func (t *Transport) sendEntries(id raft.ServerID, target raft.ServerAddress, req
 	if err := t.prepare(id, req); err != nil {
 		return err
 	}
-	err := t.call(id, target, req, resp)
+	err := t.call(id, req, resp)
 	if err == nil {
 		t.stepBack(id, req, resp)
 		return nil

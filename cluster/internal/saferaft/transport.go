@@ -110,8 +110,6 @@ type Replicas interface {
 	MayLose(id string, change uint64) bool
 	// OtherVoters returns the ids of the voters, except this node.
 	OtherVoters() []string
-	// Level returns the feature level in this node's data.
-	Level() int
 	// Far reports whether requests to a node should overlap, because it is distant or disks are slow.
 	Far(id string) bool
 	// SyncBytes returns how much a node that is behind should store with one sync.
@@ -122,8 +120,6 @@ type Replicas interface {
 type Addresses interface {
 	// DialAddr returns the address for dialing a node: id@host:port, so that no other node answers.
 	DialAddr(id string) (string, error)
-	// JoinsParts reports whether a node understands entries that come in parts (package codec).
-	JoinsParts(id string) bool
 }
 
 // SnapshotBytes counts what was sent of snapshots, before and after compression.

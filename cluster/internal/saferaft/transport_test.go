@@ -23,7 +23,7 @@ func pair(t *testing.T) (sender, receiver *Transport) {
 	t.Helper()
 	clustertest.NoLeaks(t)
 	sender, receiver = testTransport(t), testTransport(t)
-	sender.knows("r", receiver, false)
+	sender.knows("r", receiver)
 	return sender, receiver
 }
 
@@ -47,7 +47,7 @@ func testTransport(t *testing.T) *Transport {
 }
 
 func transportOver(layer raft.StreamLayer) *Transport {
-	addrs := &book{nodes: map[string]string{}, joins: map[string]bool{}}
+	addrs := &book{nodes: map[string]string{}}
 	transport := NewTransport(NewStream(layer, "self", addrs), addrs, noWatch(), NewTimeouts(500*time.Millisecond), NewLogger(clustertest.Quiet(), "raft"), &SnapshotBytes{}, noReplicas{}, new(disklog.Log))
 	transport.receiving.Go(transport.receive)
 	return transport
@@ -71,8 +71,6 @@ func (noReplicas) MayElect(string, uint64, uint64) bool { return true }
 func (noReplicas) MayLose(string, uint64) bool { return true }
 
 func (noReplicas) OtherVoters() []string { return []string{"r"} }
-
-func (noReplicas) Level() int { return 0 }
 
 func (noReplicas) SyncBytes(string) int { return 4 << 20 }
 
@@ -98,7 +96,6 @@ func (noReplicas) CheckRequest(command any) error {
 type book struct {
 	mu    sync.Mutex
 	nodes map[string]string
-	joins map[string]bool
 }
 
 func (b *book) DialAddr(id string) (string, error) {
@@ -110,22 +107,16 @@ func (b *book) DialAddr(id string) (string, error) {
 	return id + "@" + b.nodes[id], nil
 }
 
-func (b *book) JoinsParts(id string) bool {
+func (b *book) add(id string, layer raft.StreamLayer) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.joins[id]
-}
-
-func (b *book) add(id string, layer raft.StreamLayer, joinsParts bool) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.nodes[id], b.joins[id] = layer.Addr().String(), joinsParts
+	b.nodes[id] = layer.Addr().String()
 }
 
 // knows puts a node into the address book.
-func (t *Transport) knows(id string, at *Transport, joinsParts bool) {
+func (t *Transport) knows(id string, at *Transport) {
 	if b, ok := t.addrs.(*book); ok {
-		b.add(id, at.stream.inner, joinsParts)
+		b.add(id, at.stream.inner)
 	}
 }
 
@@ -237,7 +228,7 @@ func TestRaftDialsANodeWhereverItLives(t *testing.T) {
 		clustertest.NoLeaks(t)
 		receiver := testTransport(t)
 		sender := testTransport(t)
-		sender.knows("moved", receiver, false)
+		sender.knows("moved", receiver)
 		go func() {
 			rpc := <-receiver.Consumer()
 			rpc.Respond(&raft.TimeoutNowResponse{}, nil)
@@ -341,7 +332,7 @@ func TestSnapshotsAreSentOneAfterTheOther(t *testing.T) {
 	clustertest.InVirtualTime(t, func(t *testing.T) {
 		sender, first := pair(t)
 		second := testTransport(t)
-		sender.knows("s", second, false)
+		sender.knows("s", second)
 		install := func(id raft.ServerID) <-chan error {
 			return aside(func() error { return sender.send(id, strings.NewReader("x"), 1) })
 		}

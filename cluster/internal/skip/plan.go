@@ -94,7 +94,7 @@ func indexAt(millis int64) uint64 {
 
 func raisedEtcdState(store *engine.Store, index uint64) ([]byte, error) {
 	level, err := getIfPresent(store, keyspace.Level)
-	if err != nil || keyspace.ParseLevel(level) < keyspace.LevelEtcd {
+	if err != nil || level == nil { // at level 0, the key may be a client's
 		return nil, err
 	}
 	state, err := getIfPresent(store, keyspace.EtcdState)

@@ -143,13 +143,13 @@ func runServe(ctx context.Context, o serveOptions) error {
 		logger.Info("stopped")
 		return nil
 	}
-	if errors.Is(err, cluster.ErrConfig) {
+	if err == nil {
+		err = node.Wait(ctx)
+	}
+	if errors.Is(err, cluster.ErrConfig) || errors.Is(err, cluster.ErrOldMember) {
 		return cli.Usagef("serve: %v", err)
 	}
 	if err != nil {
-		return err
-	}
-	if err := node.Wait(ctx); err != nil {
 		return err // after an error of Wait, Stop must not be called
 	}
 	logger.Info("stopping")

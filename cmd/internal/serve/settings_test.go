@@ -64,7 +64,7 @@ func TestEveryFlagIsAKeyAndAVariable(t *testing.T) {
 		"max-value-bytes": "2MiB", "max-memory": "3GiB", "segment-bytes": "64MiB", "snapshot-bytes": "32MiB", "trailing-bytes": "8MiB",
 		"id": "n7", "data": "/d", "non-voter": "true", "read-lease": "true", "insecure": "true", "reset-default-user": "true",
 		"etcd-progress-interval": "2s", "etcd-history": "5m0s", "etcd-max-request-bytes": "4MiB", "etcd-max-txn-ops": "500",
-		"voters": "7", "leader-wait": "forever", "single-redis": "true", "max-level": "0", "http-api": "off", "replace-after": "1m0s",
+		"voters": "7", "leader-wait": "forever", "single-redis": "true", "max-level": "7", "http-api": "off", "replace-after": "1m0s",
 		"idle-timeout": "5m0s", "redis-mode": "single", "manual-repair": "true", "started-by-dev": "true", "started-by-chart": "true",
 		"tls-optional": "true", "mtls-optional": "true",
 	}

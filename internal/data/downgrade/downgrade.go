@@ -5,11 +5,16 @@
 //   - An operator finalizes the upgrade.
 //   - Time has passed since the last member was upgraded.
 //
-// A new cluster has no earlier version to go back to, and does not wait. Package cluster raises the
-// level (member_level.go).
+// A new cluster has no earlier version to go back to, and does not wait. Nor does a level below
+// keyspace.FloorLevel, at which a cluster takes no writes. Package cluster raises the level
+// (member_level.go).
 package downgrade
 
-import "time"
+import (
+	"time"
+
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+)
 
 // Time is how long the downgrade window stays open by itself.
 const Time = 7 * 24 * time.Hour
@@ -20,8 +25,7 @@ const Finalize = "finalize"
 // Upgrade is what a node remembers while it supports a higher level than its cluster has. It is a
 // part of the node's identity, where earlier versions overlook it.
 //
-// It is not in the log, because at level 0 a new hidden key would be a stray, and FLUSHALL under an
-// earlier release would delete it.
+// It is not in the log, because FLUSHALL under the earlier release would delete a new hidden key.
 type Upgrade struct {
 	// Level is the highest level that the node supports.
 	Level int `json:"level"`
@@ -49,7 +53,7 @@ func (u Upgrade) Resume(supported int, term uint64, inCluster bool) Upgrade {
 
 // Member is what the leader knows of a member that supports a higher level than the present one.
 type Member struct {
-	// Upgrade is nil if the member runs release 0.7 or an earlier one, which never waits.
+	// Upgrade is nil if the member cannot read its data, or has applied a higher level already.
 	Upgrade *Upgrade
 	// Promised is the level that its directory has agreed to.
 	Promised        int
@@ -58,6 +62,7 @@ type Member struct {
 
 // Why the level rises without anybody asking for it.
 const (
+	belowFloor  = "this version writes nothing below that level"
 	newCluster  = "the cluster is new"
 	interrupted = "an earlier attempt was interrupted"
 	timeIsUp    = "seven days have passed since the last node was upgraded"
@@ -66,16 +71,19 @@ const (
 // Decide returns why the level must rise now. If it must not, Decide returns when it will. Times are
 // in ms of the cluster's clock.
 func Decide(level int, members []Member, now int64) (cause string, until int64) {
-	born, founded, since := level == 0, false, int64(0)
+	if level < keyspace.FloorLevel {
+		return belowFloor, 0
+	}
+	born, founded, since := true, false, int64(0)
 	for _, m := range members {
 		if m.Promised > level { // the earlier version refuses that directory already
 			return interrupted, 0
 		}
 		founded = founded || m.BootstrapMember
+		born = born && m.Upgrade != nil && m.Upgrade.Born
 		if m.Upgrade == nil {
 			continue
 		}
-		born = born && m.Upgrade.Born
 		if since = max(since, m.Upgrade.Since); m.Upgrade.Since == 0 {
 			since = max(since, now)
 		}

@@ -39,6 +39,7 @@ const (
 	Settled                  // the number of ONCE can no longer be used
 	TooManyKeys              // a prefix has too many keys to delete in one step
 	TooLarge                 // the request or its answer is beyond a limit of size
+	BelowFloor               // the data of an old release has not risen to keyspace.FloorLevel yet
 )
 
 // Retry says when a node sends a refused command again. It applies only to a command that was
@@ -102,6 +103,9 @@ var table = [...]row{
 	}},
 	TooManyKeys: {codes: []string{"ERR"}, texts: []string{notApplied + "* of keys, have this prefix, *", notApplied + "* of keys, have this prefix*"}},
 	TooLarge:    {codes: []string{"ERR"}, texts: []string{notApplied + "* is too large: *"}},
+	BelowFloor: {codes: []string{"TRYAGAIN", "ERR"}, retry: Wait, texts: []string{
+		notApplied + "the cluster takes no writes until it has upgraded its data: *",
+	}},
 }
 
 // Retry returns the cause's rule for retries.

@@ -13,7 +13,7 @@ type Info struct {
 	raft.SnapshotMeta
 	LogDigest uint32      `json:",omitempty"` // of the log up to the snapshot's last entry
 	Terms     []TermStart `json:",omitempty"` // where the terms of that log began
-	Sent      *Sending    `json:",omitempty"` // only in a stream, and not from release 0.11 or earlier
+	Sent      *Sending    `json:",omitempty"` // only in a stream
 }
 
 // TermStart is the first entry of a term.

@@ -47,15 +47,33 @@ var memberChanges = []change{
 	{"ready-alone", "tests/integration TestRollingRestartByReadyzNeverStopsWrites", `with a full disk is not ready`, edits{
 		{"internal/server/server.go", `return s.view.Fit(time.Now())`, `return nil`},
 	}},
-	// The leader raises the feature level although a client has just stored a key with the reserved
-	// prefix, so that key disappears.
-	{"level-hides-a-stray", "cluster TestStrayThatArrivesWithThePromisesIsNotHidden", `has the level, although`, edits{
-		{"cluster/member_level.go", `tx.CountKeys().Strays > 0`, `false`},
-	}},
 	// The leader adds a node that cannot read what the cluster writes.
 	{"old-node-joins", "tests/integration TestOldVersionCannotEnterARaisedCluster", `has agreed to feature level`, edits{
 		{"cluster/member_level.go", `if supported >= promised {`, `if true {`},
-		{"cluster/member_votes.go", `if joins.OK && joins.MaxLevel < level {`, `if false {`},
+	}},
+	// Below the floor, a write stores a hidden key, and the level can never rise.
+	{"write-below-the-floor", "cluster TestStrayHoldsWritesBackUntilItIsDeleted", `a write is applied, although`, edits{
+		{"cluster/propose/tx_operation.go", `tx.gate != nil &&`, `false &&`},
+	}},
+	// The same for a long command.
+	{"long-write-below-the-floor", "cluster TestMissingMemberHoldsWritesBackUntilItIsRemoved", `a long command passes the gate`, edits{
+		{"cluster/propose/long.go", `p.gate(),`, `nil,`},
+	}},
+	// A delete in a pipeline runs before the write that the gate has refused.
+	{"delete-overtakes-at-the-gate", "cluster TestMissingMemberHoldsWritesBackUntilItIsRemoved", `only the delete before the write`, edits{
+		{"cluster/propose/queue_request.go", `errors.Is(result.refusal, ErrBelowFloor)`, `errors.Is(nil, ErrBelowFloor)`},
+	}},
+	// Old data rises beyond the level of the last release, which can then no longer run.
+	{"old-data-passes-the-floor", "cluster TestOldDataRisesToTheFloorAndNoFurther", `the downgrade window is not open`, edits{
+		{"cluster/member_level.go", `o.highest = keyspace.FloorLevel`, `_ = keyspace.FloorLevel`},
+	}},
+	// A new cluster takes no writes while one of its bootstrap members is down.
+	{"new-cluster-below-the-floor", "cluster TestNewClusterTakesWritesWithoutABootstrapMember", `takes no writes`, edits{
+		{"cluster/leader.go", `s.beginAtFloor(ctx)`, ``},
+	}},
+	// A node opens its data beside members of too old a release.
+	{"start-beside-an-old-member", "tests/integration TestNodeDoesNotStartBesideTooOldAMember", `does not exit with 2|the directory has changed`, edits{
+		{"cluster/member_floor.go", `return n.checkReleases(ctx, n.addrs.IDs()...)`, `return nil`},
 	}},
 	// While the secret is rotated, a node drops the packets of nodes that encrypt with the other key.
 	{"gossip-tries-one-key", "cluster/internal/gossip TestNewsSpreadsWhileTheSecretIsRotated", `has not heard`, edits{

@@ -122,8 +122,4 @@ var raftChanges = []change{
 	{"votes-on-closed-connections", "cluster/internal/saferaft TestFirstElectionAfterARestartIsNotLost", `the request is lost`, edits{
 		{"cluster/internal/saferaft/resume.go", `tries < connPool`, `tries < 0`},
 	}},
-	// A large entry travels in one piece, which raft copies again and again while it reads it.
-	{"large-entries-in-one-piece", "cluster/internal/saferaft TestLargeValueCostsFollowersNoMoreThanItsSize", `took [0-9]+ times its size in memory`, edits{
-		{"cluster/internal/saferaft/codec/parts.go", `if parts == 0 {`, `if parts >= 0 {`},
-	}},
 }
