@@ -28,7 +28,7 @@ func TestCauseOfAnErrorSurvivesTheWayFromTheLeader(t *testing.T) {
 		{errorReply(refusal.Slow.Wrap(fmt.Errorf("%w: in other words", cluster.ErrNotApplied))), refusal.Slow},
 		{command.Redirect("there:1"), refusal.Redirect},
 		{command.Err("ERR " + string(mvcc.ErrCompacted)), refusal.Etcd},
-		{command.NoLeader(), refusal.Other},
+		{command.NoLeader(), refusal.NoLeader},
 		{command.Simple("NOLEASE here"), refusal.Other},
 		{command.UnknownCommand([][]byte{[]byte("x is too large: the disks are full")}), refusal.Other},
 		{command.ScriptErr("ERR not applied: the disks are full"), refusal.Other},
