@@ -8,9 +8,6 @@
 //		reply := call.Run(tx, nil)             // Read, ReadAll and Write commands
 //	}
 //
-// This package is a part of the server, and is not meant for applications. They use the packages
-// client, bitcask and node.
-//
 // The leader evaluates a write, and replicates only its effects: what the command passed to Tx.Put,
 // Tx.Delete and Tx.Clear. Replicas do not evaluate the command, so its result may depend on the
 // clock. A Run function keeps no state. Several goroutines may call it, each with its own Tx.

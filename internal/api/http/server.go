@@ -7,9 +7,6 @@
 //	GET /debug/pprof/{kind}   whatever Config.Profiles answers
 //	/v1/…, /ui/…   whatever Config.Routes answers
 //
-// This package is a part of the server, and is not meant for applications. They use the packages
-// client, bitcask and node.
-//
 // With ?verbose, /livez and /readyz first list their check, as "ok" or "failed".
 //
 // Clients that are not Trusted get no metrics, and /livez and /readyz do not tell them the reason.

@@ -8,9 +8,6 @@
 //	…
 //	err = srv.Close() // stops accepting, finishes what is running, closes, waits
 //
-// This package is a part of the server, and is not meant for applications. They use the packages
-// client, bitcask and node.
-//
 // # A connection
 //
 // Each connection has one goroutine, the session. In a loop, it reads, parses all complete commands

@@ -7,9 +7,6 @@
 //	refused := user.Check(spec, args)       // nil: the user may run the command
 //	users, err = users.Set("alice", rules)  // a new value; the old one is not modified
 //
-// This package is a part of the server, and is not meant for applications. They use the packages
-// client, bitcask and node.
-//
 // The text has a line for each user, in the format of ACL LIST and of Redis's ACL files:
 //
 //	user alice on #pbkdf2$c2FsdA$aGFzaA ~orders:* %R~prices:* resetchannels -@all +@read +set

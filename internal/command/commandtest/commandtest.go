@@ -3,9 +3,6 @@
 //
 //	mem := commandtest.New()
 //	reply := mem.Run(spec, args) // one command, applied immediately
-//
-// This package is a part of the server, and is not meant for applications. They use the packages
-// client, bitcask and node.
 package commandtest
 
 import (

@@ -1,9 +1,6 @@
 // Package describe answers requests about commands and nodes, not about data: COMMAND from the
 // table of package command (describe.go, syntax.go), and INFO, CONFIG and ROLE from what a node
 // reports (node.go).
-//
-// This package is a part of the server, and is not meant for applications. They use the packages
-// client, bitcask and node.
 package describe
 
 import (

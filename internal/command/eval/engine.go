@@ -4,9 +4,6 @@
 //	engine := eval.New(eval.Limits{})
 //	reply := call.Run(tx, engine) // a call of EVAL, EVALSHA, SCRIPT …
 //
-// This package is a part of the server, and is not meant for applications. They use the packages
-// client, bitcask and node.
-//
 // A script runs on the leader, and only its effects are replicated. So replicas need no Lua, and a
 // script may use the time and random numbers. If a script raises an error or is stopped, it has no
 // effect at all. (In Redis, everything that a script wrote before an error stays.)

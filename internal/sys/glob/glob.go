@@ -2,9 +2,6 @@
 //
 //	p, ok := glob.New([]byte("user:*:name")) // ok is false if the pattern is too long
 //	p.Match(key)
-//
-// This package is a part of the server, and is not meant for applications. They use the packages
-// client, bitcask and node.
 package glob
 
 import "bytes"
