@@ -2,9 +2,6 @@
 //
 //	s, err := votes.Open(path, watch, onFatal)   // a BoltDB file
 //	r, err := raft.NewRaft(conf, machine, logs, s, snapshots, transport)
-//
-// This package is a part of the server, and is not meant for applications. They use the packages
-// client, bitcask and node.
 package votes
 
 import (
