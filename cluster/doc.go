@@ -31,7 +31,7 @@
 //	pace*                   measured times, and the limits that follow from them
 //	read*                   linearizable and stale reads at followers
 //	room*                   full disks and full memory
-//	member*                 founding a cluster, who votes, zones, feature levels
+//	member*                 founding a cluster, who votes, zones, feature levels, the floor
 //	heal*                   damage, rollbacks and copies of a data directory
 //	status*                 what operators see
 //

@@ -51,7 +51,7 @@ func main() {
 
 func parse(args []string, stderr io.Writer) (o options, err error) {
 	f := o.Flags("cold", "12 GiB", stderr)
-	f.StringVar(&o.before, "before", "../bin/raftcask-0.9", "the program of the earlier release")
+	f.StringVar(&o.before, "before", "../bin/raftcask-0.12", "the program of the earlier release")
 	f.StringVar(&o.commit, "commit", "d988bdfa", "the commit of that release")
 	f.StringVar(&o.etcd, "etcd", "etcd", "etcd's program")
 	f.StringVar(&o.parts, "parts", "rates,embedded", "some of rates, embedded, large and sidekiq")

@@ -51,7 +51,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	o := options{cells: grid(), save: true}
 	f := o.Flags("conditions", "6 GiB", stderr)
 	f.StringVar(&o.etcd, "etcd", "etcd", "the binary of etcd")
-	f.StringVar(&o.before, "before", "../bin/raftcask-0.8", "the binary of an earlier release")
+	f.StringVar(&o.before, "before", "../bin/raftcask-0.12", "the binary of an earlier release")
 	f.IntVar(&o.port, "port", 17379, "the first of the ports that the nodes take")
 	f.IntVar(&o.rounds, "rounds", 3, "how often each cell is measured; the median counts")
 	seconds := f.Float64("seconds", 3, "how long each load lasts; bulk writers on a slow link get three times as long")

@@ -23,8 +23,8 @@ import (
 )
 
 // Flush deletes all records of a scope, in a time that does not depend on how many are stored. As
-// with Clear, the operation must begin its entry, so it is evaluated again in the next entry if this
-// one has effects of earlier operations.
+// with Clear, the operation must begin its entry, so it is evaluated again in the next entry if
+// this one has effects of earlier operations.
 func (tx *Tx) Flush(scope keyspace.Scope) error {
 	tx.op.noteFlush()
 	tx.overlay.flushedBy = tx.entry

@@ -154,8 +154,8 @@ func (tx *Tx) evaluate(eval func(*Tx, int), i int, afterRead bool, entryBytes in
 }
 
 // acceptOp returns why the operation that has just run is refused, or nil. It checks the floor, the
-// disks, the size of the entry, the memory and the running long command, in this order. The last two
-// checks also account for the operation's effects, which begin at firstEffect.
+// disks, the size of the entry, the memory and the running long command, in this order. The last
+// two checks also account for the operation's effects, which begin at firstEffect.
 func (tx *Tx) acceptOp(onlyReads bool, firstEffect, entryBytes int) error {
 	if tx.op.refusal != nil {
 		return tx.op.refusal

@@ -22,7 +22,7 @@ func (m *machine) restartsWith(value string) {
 	m.prints("raftcask get state --timeout 1m", value)
 }
 
-func TestPackageUpgradeAsksNothingAndKeepsTheDataBothWays(t *testing.T) {
+func TestPackageUpgradeAsksNothingAndKeepsTheData(t *testing.T) {
 	m := bootNode(t, "0.7.deb")
 	m.must(`cd /etc/raftcask; OPENSSL_CONF=/dev/null openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=n1 -addext subjectAltName=IP:127.0.0.1 -keyout tls.key -out tls.crt
 mkdir /etc/systemd/system/raftcask.service.d -p
@@ -32,15 +32,7 @@ printf '[Service]\nLoadCredential=tls.key:/etc/raftcask/tls.key\n' > /etc/system
 	before := m.must("cat " + settings)
 
 	m.must("chown 1000:1000 /etc/raftcask/secret; dpkg -i /packages/new.deb") // as after scp and mv
-	m.restartsWith("good")
-	m.prints("stat -c '%F %U' /var/lib/raftcask; ls /var/lib/private", "directory raftcask")
-	m.must("raftcask set state upgraded")
-
-	m.must("dpkg -i /packages/0.7.deb; systemctl restart raftcask")
-	m.prints("raftcask get state --timeout 1m", "upgraded")
-
 	t.Log("a setting that 0.7 ignored")
-	m.must("dpkg -i /packages/new.deb")
 	m.prints("cat "+settings, before)
 	m.set("data: /var/ignored")
 	m.refuses("data is in /var/lib/raftcask")
@@ -49,11 +41,13 @@ printf '[Service]\nLoadCredential=tls.key:/etc/raftcask/tls.key\n' > /etc/system
 printf '[Service]\nBindPaths=/var/disk:/var/lib/private/raftcask\n' > disk.conf; systemctl daemon-reload`)
 	m.refuses("no longer looks")
 	m.must("rm /etc/systemd/system/raftcask.service.d/disk.conf; systemctl daemon-reload")
-	m.restartsWith("upgraded")
+	m.restartsWith("good")
+	m.prints("stat -c '%F %U' /var/lib/raftcask; ls /var/lib/private", "directory raftcask")
+	m.must("raftcask set state upgraded")
 
 	t.Log("data that was moved aside under 0.7 does not come back")
-	m.must("dpkg -i /packages/0.7.deb; systemctl restart raftcask")
-	m.must("raftcask get state --timeout 1m; dpkg -i /packages/new.deb; systemctl stop raftcask; mv /var/lib/raftcask /var/lib/aside")
+	m.must("dpkg -i /packages/0.7.deb; systemctl restart raftcask || true") // its unit moves the data, which 0.7 then refuses
+	m.must("dpkg -i /packages/new.deb; systemctl stop raftcask; mv /var/lib/raftcask /var/lib/aside")
 	m.must("systemctl start raftcask; raftcask cluster init --nodes 1; ! raftcask get state")
 
 	m.must("dpkg --purge raftcask; test ! -e " + settings + "; test -e /etc/raftcask/secret; test -e /var/lib/raftcask/identity.json")

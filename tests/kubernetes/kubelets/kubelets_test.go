@@ -17,7 +17,7 @@ func TestChart(t *testing.T) {
 	t.Logf("Kubernetes %s is up after %v", sh(t, "kubelet --version | cut -d' ' -f2"), time.Since(began).Round(time.Second))
 	t.Run("failures", testFailures)
 	t.Run("values", testValues)
-	t.Run("from 0.7", testUpgradeFrom07)
+	t.Run("from 0.12", testUpgradeFrom012)
 	t.Run("bucket", testBucket)
 }
 
@@ -135,7 +135,7 @@ func (r *release) silenceMachine(t *testing.T) {
 	r.awaitVoters(t, 3)
 }
 
-func testUpgradeFrom07(t *testing.T) {
+func testUpgradeFrom012(t *testing.T) {
 	t.Parallel()
 	r := newRelease(t, "upgrade")
 	runs := func(t *testing.T, version string) {
@@ -146,10 +146,10 @@ func testUpgradeFrom07(t *testing.T) {
 			}
 		}
 	}
-	r.step(t, "the chart of 0.7", planned, func(t *testing.T) {
+	r.step(t, "the chart of 0.12", planned, func(t *testing.T) {
 		sh(t, "%s", r.kubectl("create secret generic raftcask --from-literal=secret=$(raftcask secret) --from-literal=password=open-sesame"))
-		r.install(t, chart07, "0.7", "")
-		runs(t, "0.7")
+		r.install(t, chart012, "0.12", "")
+		runs(t, "0.12")
 		r.connect(t, nil)
 	})
 	r.step(t, "helm upgrade", planned, func(t *testing.T) {
@@ -158,7 +158,7 @@ func testUpgradeFrom07(t *testing.T) {
 	})
 	r.step(t, "helm rollback", planned, func(t *testing.T) {
 		sh(t, "%s", r.helm("rollback", "1 --wait"))
-		runs(t, "0.7")
+		runs(t, "0.12")
 	})
 }
 

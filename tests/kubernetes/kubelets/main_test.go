@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	release07 = "9e6b70bcbd5f44e7f7adc7e6fac6b33df6a11e95"
-	chart     = "../../../deploy/helm/raftcask"
-	chart07   = "../../../bin/kubelets/0.7/deploy/helm/raftcask"
+	release012 = "0.12"
+	chart      = "../../../deploy/helm/raftcask"
+	chart012   = "../../../bin/kubelets/0.12/deploy/helm/raftcask"
 	// waitTimeout limits each command and each wait.
 	waitTimeout = 5 * time.Minute
 )
@@ -49,7 +49,7 @@ func runInside() (err error) {
 	if err != nil {
 		return err
 	}
-	if err := show("testdata/build", work, release07).Run(); err != nil {
+	if err := show("testdata/build", work, release012).Run(); err != nil {
 		return fmt.Errorf("build: %w", err)
 	}
 	if _, err := rig.S3Program(); err != nil {

@@ -4,9 +4,8 @@
 //	err := m.Explain(steps) // for each pipeline, in order
 //
 // The model runs the code of package command on a map, so it shares nothing with the log, the
-// proposer, the engine or the ways between nodes. Two things keep it from sharing every mistake of
-// that code. It stores values in the plain forms of an earlier feature level, without pieces and
-// write buffers. And it checks the main commands on collections with slices (laws.go).
+// proposer, the engine or the ways between nodes. So that it does not share every mistake of that
+// code, it checks the main commands on collections with slices (laws.go).
 //
 // replies.go has the replies that depend on chance, on the time or on other clients.
 package model
@@ -27,9 +26,6 @@ import (
 
 // MaxValueBytes is the limit that the nodes must have too.
 const MaxValueBytes = 1 << 20
-
-// plainLevel is the last feature level at which each value has only one form.
-const plainLevel = keyspace.LevelPieces - 1
 
 // Model has the keys with one prefix, in all databases. It is not safe for concurrent use.
 type Model struct {
@@ -235,15 +231,11 @@ func (m *Model) run(db int, args []string) any {
 		}
 	}
 	call := command.Call{Spec: grammar.Row(args), Args: grammar.Bytes(args), DB: db}
-	reply := m.runAt(plainLevel, call)
-	if reply.IsErr() && strings.Contains(reply.Text(), "feature level") {
-		reply = m.runAt(keyspace.KnownLevel, call)
-	}
-	return inRESP2(reply)
+	return inRESP2(m.exec(call))
 }
 
-func (m *Model) runAt(level int, call command.Call) (reply command.Reply) {
-	_ = m.mem.Put(keyspace.Level, keyspace.FormatLevel(level), 0) // the value is short
+func (m *Model) exec(call command.Call) (reply command.Reply) {
+	_ = m.mem.Put(keyspace.Level, keyspace.FormatLevel(keyspace.KnownLevel), 0) // the value is short
 	if call.Spec.Class != command.Write {
 		return m.mem.Exec([]command.Call{call})[0]
 	}

@@ -1,14 +1,10 @@
 package model
 
 import (
-	"math/rand/v2"
 	"strings"
 	"testing"
 
-	"github.com/raftcask/raftcask/internal/command"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/tests/integration/harness"
-	"github.com/raftcask/raftcask/tests/sim/grammar"
 )
 
 func step(line string, outcome Outcome, reply any) *Step {
@@ -74,33 +70,6 @@ func TestLargeValueAddsToTheIndexEvenIfItsTransactionDeletesIt(t *testing.T) {
 		s := &Step{Commands: [][]string{{"SETBIT", "k", offset, "1"}, {"DEL", "k"}}}
 		if got := New("").addsNothing(s); got != nothing {
 			t.Errorf("a bit at %s adds nothing: %t", offset, got)
-		}
-	}
-}
-
-// A second map, with the forms of the highest feature level, stands for a cluster here.
-func TestModelAgreesWithTheHighestLevel(t *testing.T) {
-groups:
-	for i, group := range grammar.Groups() {
-		for _, size := range []int{4, 150, 2600} {
-			m, node := New("p/"), New("p/")
-			s := grammar.New(rand.New(rand.NewPCG(uint64(i), uint64(size))), grammar.Options{
-				Prefix: "p/", Databases: []int{0, 1}, Groups: []string{group}, Size: size,
-				Dump: func(key string) string { return m.Dump(0, key) },
-			})
-			for n := range 120 {
-				commands := [][]string{s.Next()}
-				if n%40 == 0 {
-					commands = s.Refill()
-				}
-				for _, args := range commands {
-					reply := node.runAt(keyspace.KnownLevel, command.Call{Spec: grammar.Row(args), Args: grammar.Bytes(args)})
-					if err := m.Explain([]*Step{{Commands: [][]string{args}, Outcome: Answered, Reply: inRESP2(reply)}}); err != nil {
-						t.Errorf("%d members: %v", size, err)
-						continue groups
-					}
-				}
-			}
 		}
 	}
 }

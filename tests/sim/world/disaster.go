@@ -100,7 +100,7 @@ func (w *world) endWithDisaster() {
 		}
 		return
 	}
-	d.etcdRevision, _ = d.askEtcdRevision() // below feature level 2 there is none
+	d.etcdRevision, _ = d.askEtcdRevision() // 0 if no node answers
 	var f founding
 	var err error
 	if survivors := d.chooseSurvivors(); w.plan.care.disaster == byRestore || len(survivors) == 0 {

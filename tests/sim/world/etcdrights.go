@@ -63,7 +63,7 @@ func tryEtcdRights(p *program) {
 }
 
 func (t *rightsTrial) create(ctx context.Context) error {
-	_, err := timed(ctx, t.admin.RoleAdd, &pb.AuthRoleAddRequest{Name: t.name}) // refused below feature level 3
+	_, err := timed(ctx, t.admin.RoleAdd, &pb.AuthRoleAddRequest{Name: t.name})
 	if err == nil {
 		_, err = t.ask(t.anyMachine(), "ACL", "SETUSER", t.name, "on", "nopass")
 	}

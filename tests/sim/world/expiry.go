@@ -25,8 +25,7 @@ func watchExpiry(p *program) {
 	})
 }
 
-// watchFieldExpiry is watchExpiry for a field of a hash that has another field too. The write is
-// refused until the feature level has risen.
+// watchFieldExpiry is watchExpiry for a field of a hash that has another field too.
 func watchFieldExpiry(p *program) {
 	p.watchLives(mortal{
 		"the field of", `redis.call('HSET', KEYS[1], 'stays', '', 'goes', '') redis.call('HPEXPIRE', KEYS[1], ARGV[1], 'FIELDS', 1, 'goes')

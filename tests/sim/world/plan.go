@@ -146,10 +146,9 @@ func (p *plan) complete() {
 	}
 }
 
-// allows reports whether the nodes have what a fault is about. They probe their links with large
-// packets only from feature level 5 on.
+// allows reports whether the nodes have what a fault is about.
 func (p *plan) allows(f fault) bool {
-	return (p.hostNames || !f.names) && (!p.upgrade || f.name != largePackets)
+	return p.hostNames || !f.names
 }
 
 // timeMayBeLost reports whether the time may come into doubt (see sample). Package workload cannot

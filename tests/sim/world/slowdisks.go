@@ -109,8 +109,7 @@ func (s *slowPhase) beganSegment(m *machine) bool {
 }
 
 // die leaves a lease without a holder, and watches it until its end. Its time must never run faster
-// than a clock. Slow syncs are no outage, so it must end a few commits after its time. Below
-// feature level 5 that takes longer.
+// than a clock. Slow syncs are no outage, so it must end a few commits after its time.
 func (s *slowPhase) die() {
 	c := plain{net: s.net, addr: s.anyMachine().at(respPort)}
 	defer c.close()
@@ -130,7 +129,7 @@ func (s *slowPhase) die() {
 			continue
 		}
 		s.say("%v after the grant of %v, LEASE INFO got %v", info.began.Sub(grant.began)-grant.took, s.ttl, info)
-		if s.objects(deadHolder, known && !ended, s.excused() || s.plan.upgrade) {
+		if s.objects(deadHolder, known && !ended, s.excused()) {
 			s.object(deadHolder, "a lease of %v has not ended within %v at syncs of %v", s.ttl, limit, s.sync)
 		}
 		return

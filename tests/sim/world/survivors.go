@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/bitcask/engine"
-	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
@@ -221,17 +220,12 @@ func (d *disaster) salvage(s survivor) (f founding, err error) {
 
 // mayPutVolumesBack reports whether the nodes are sure to notice which of them were set back.
 func (d *disaster) mayPutVolumesBack() bool {
-	var status cluster.ClusterStatus
 	return d.minority && d.plan.hiccups == 0 && d.leader() != nil &&
-		!slices.ContainsFunc(d.machines, func(m *machine) bool { return !m.isSound() && !m.isIntact() }) &&
-		d.askJSON(d.anyMachine(), &status, "RAFTCASK", "STATUS") == nil && status.Level >= healingLevel
+		!slices.ContainsFunc(d.machines, func(m *machine) bool { return !m.isSound() && !m.isIntact() })
 }
 
 // errOtherVoters means that the voters have changed between two snapshots.
 var errOtherVoters = fmt.Errorf("%w: the voters have changed between the snapshots", errExcused)
-
-// healingLevel is the feature level from which nodes notice that they were set back.
-const healingLevel = 3
 
 // putVolumesBack restores the cluster from snapshots of its volumes, without declaring it. They
 // are of different moments. That of one voter is the newest by some seconds, and its node starts
