@@ -21,7 +21,7 @@ func TestLogNamesItsCluster(t *testing.T) {
 			must(t, n.group.logs.GetLog(i, &log))
 			names += bytes.Count(log.Extensions, []byte(n.ClusterID()))
 		}
-		if keys := n.group.store.Len(); names != 1 || keys != 0 {
+		if keys := n.group.store.CountKeys().Visible; names != 1 || keys != 0 {
 			t.Errorf("%d entries name the cluster, and there are %d keys", names, keys)
 		}
 		term := n.group.term()

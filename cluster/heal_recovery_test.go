@@ -221,12 +221,12 @@ func TestExpiredKeysAreSwept(t *testing.T) {
 			}
 			_ = tx.Put([]byte(fmt.Sprint(i)), []byte("x"), expireAt)
 		})
-		if errs != nil || n.group.store.Len() != 3000 {
-			t.Fatalf("%d keys: %v", n.group.store.Len(), errors.Join(errs...))
+		if errs != nil || n.group.store.CountKeys().Visible != 3000 {
+			t.Fatalf("%d keys: %v", n.group.store.CountKeys().Visible, errors.Join(errs...))
 		}
 		n.group.clock.Reach(time.Now().Add(2 * time.Hour))
 		clustertest.Until(t, time.Minute, func() error {
-			if left, swept := n.group.store.Len(), n.group.Counters().ExpiredKeys.Load(); left != 1000 || swept != 2000 {
+			if left, swept := n.group.store.CountKeys().Visible, n.group.Counters().ExpiredKeys.Load(); left != 1000 || swept != 2000 {
 				return fmt.Errorf("%d keys are left, and %d were counted", left, swept)
 			}
 			return nil

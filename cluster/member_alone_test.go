@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -73,10 +74,16 @@ func TestNodeWithoutJoinEntersNoCluster(t *testing.T) {
 	})
 }
 
+// No watermark exposes the copy, which would otherwise go into quarantine.
 func TestCopyFromBeforeTheClusterGrewStopsWithoutJoin(t *testing.T) {
 	t.Parallel()
 	clustertest.InVirtualTime(t, func(t *testing.T) {
-		c := newTestCluster(t, aloneAsInServe)
+		var first atomic.Value
+		first.Store("n1")
+		c := newTestCluster(t, func(cfg *Config) {
+			aloneAsInServe(cfg)
+			cfg.Peers = withoutWatermarks{Peers: cfg.Peers, old: &first, self: cfg.NodeID}
+		})
 		n1 := c.mustStart("n1", "", 1)
 		c.write("lock", "ada")
 		c.kill(n1)

@@ -18,6 +18,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/rig/seedtest"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
@@ -110,7 +111,7 @@ func (f *foundry) deliver(from *founder, to string, x exchange) error {
 	if before || m == nil || m.down {
 		return errors.New("unreachable")
 	}
-	a := prepareAnswer{answerHead: answerHead{OK: true}}
+	a := prepareAnswer{answerHead: answerHead{OK: true, MaxLevel: keyspace.KnownLevel}}
 	var err error
 	switch req := x.request.(type) {
 	case prepareRequest:
@@ -254,7 +255,7 @@ func setOf(cluster string, members ...string) *datadir.BootstrapSet {
 
 func agreeTo(t *testing.T, identity *datadir.IdentityStore, set *datadir.BootstrapSet) {
 	t.Helper()
-	must(t, identity.Update(func(id *datadir.Identity) error { id.Prepared = set; return nil }))
+	must(t, identity.Update(func(id *datadir.Identity) error { agree(id, set); return nil }))
 }
 
 // TestNobodyWithdrawsFromASetThatAllAgreeTo: another node may already have seen that all agree, and

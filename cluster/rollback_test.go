@@ -14,12 +14,12 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/watermark"
 )
 
-// withoutWatermarks makes one node hear no watermarks and tell no level, like a release before
-// them.
+// withoutWatermarks makes one node hear and tell no watermarks.
 type withoutWatermarks struct {
 	Peers
-	old  *atomic.Value // the name of that node
-	self string
+	old        *atomic.Value // the name of that node
+	self       string
+	hidesLevel bool // like a release before them
 }
 
 func (p withoutWatermarks) Call(ctx context.Context, addr string, ch Channel, req []byte) ([]byte, error) {
@@ -33,7 +33,7 @@ func (p withoutWatermarks) Call(ctx context.Context, addr string, ch Channel, re
 			return data, err
 		}
 		delete(fields, "marks")
-		if p.self != p.old.Load() {
+		if p.hidesLevel && p.self != p.old.Load() {
 			delete(fields, "max_level")
 			delete(fields, "floor")
 		}
@@ -53,7 +53,7 @@ func TestMachineThatWasRolledBackToAnEarlierReleaseLosesNoWrite(t *testing.T) {
 		l, old := holding("n1"), new(atomic.Value)
 		c := newTestCluster(t, func(cfg *Config) {
 			l.install(cfg)
-			cfg.Peers = withoutWatermarks{cfg.Peers, old, cfg.NodeID}
+			cfg.Peers = withoutWatermarks{cfg.Peers, old, cfg.NodeID, true}
 		})
 		nodes := c.three()
 		c.spread("first")
