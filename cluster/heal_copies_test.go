@@ -215,7 +215,7 @@ func growFromOne(t *testing.T, change func(cfg *Config)) (c *testCluster, first,
 func TestOldCopyOfTheFirstNodeStopsAlthoughItFollows(t *testing.T) {
 	t.Parallel()
 	clustertest.InVirtualTime(t, func(t *testing.T) {
-		c, first, second, _, goBack := growFromOne(t, nil)
+		c, first, second, _, goBack := growFromOne(t, hideWatermarksOfN1) // or it would go into quarantine
 		c.kill(first)
 		goBack()
 		c.leader()

@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -78,11 +77,9 @@ func TestNodeWithoutJoinEntersNoCluster(t *testing.T) {
 func TestCopyFromBeforeTheClusterGrewStopsWithoutJoin(t *testing.T) {
 	t.Parallel()
 	clustertest.InVirtualTime(t, func(t *testing.T) {
-		var first atomic.Value
-		first.Store("n1")
 		c := newTestCluster(t, func(cfg *Config) {
 			aloneAsInServe(cfg)
-			cfg.Peers = withoutWatermarks{Peers: cfg.Peers, old: &first, self: cfg.NodeID}
+			hideWatermarksOfN1(cfg)
 		})
 		n1 := c.mustStart("n1", "", 1)
 		c.write("lock", "ada")

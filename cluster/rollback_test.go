@@ -22,6 +22,12 @@ type withoutWatermarks struct {
 	hidesLevel bool // like a release before them
 }
 
+func hideWatermarksOfN1(cfg *Config) {
+	name := new(atomic.Value)
+	name.Store("n1")
+	cfg.Peers = withoutWatermarks{Peers: cfg.Peers, old: name, self: cfg.NodeID}
+}
+
 func (p withoutWatermarks) Call(ctx context.Context, addr string, ch Channel, req []byte) ([]byte, error) {
 	to, _, _ := strings.Cut(addr, "@")
 	if held := p.old.Load(); ch != Control || held != p.self && held != datadir.NameOf(to) {
