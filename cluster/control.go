@@ -36,10 +36,13 @@ type envelope struct {
 	Op         string         `json:"op"`
 	From       string         `json:"from"`            // node id; empty if a node asks itself
 	Watermarks *watermark.Set `json:"marks,omitempty"` // if carriesWatermarks(Op)
-	Floor      int            `json:"floor,omitempty"` // as in answerHead
+	Floor      int            `json:"floor,omitempty"` // if invites(Op); as in statusAnswer
 }
 
 func carriesWatermarks(op string) bool { return op == opState || op == opStatus }
+
+// invites reports whether an operation brings a node into the sender's cluster.
+func invites(op string) bool { return op == opWelcome || op == opPrepare }
 
 // isReport reports whether the answer to an operation may exceed one packet.
 func isReport(op string) bool { return op == opStatus || op == opHealth || op == opTrace }
@@ -119,7 +122,10 @@ func (n *Node) sendToAddr(ctx context.Context, addr string, x exchange) error {
 }
 
 func (n *Node) call(ctx context.Context, timeout time.Duration, addr string, x exchange) error {
-	head := envelope{Op: x.op, From: n.ID(), Floor: keyspace.FloorLevel}
+	head := envelope{Op: x.op, From: n.ID()}
+	if invites(x.op) {
+		head.Floor = keyspace.FloorLevel
+	}
 	if carriesWatermarks(x.op) {
 		head.Watermarks = n.watermarks.tell()
 	}
@@ -207,7 +213,7 @@ func (n *Node) HandleControl(ctx context.Context, from string, data []byte) ([]b
 	if err != nil {
 		return nil, err
 	}
-	if head.Floor == 0 && (head.Op == opWelcome || head.Op == opPrepare) {
+	if head.Floor == 0 && invites(head.Op) {
 		if err := n.stopBeside(ctx, head.From); err != nil {
 			return nil, err
 		}

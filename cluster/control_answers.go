@@ -34,7 +34,7 @@ func (n *Node) answerLocally(a *answerHead, fill func() error) error {
 		n.wake.Notify() // only after a change: otherwise two nodes that ask each other would never rest
 	}
 	a.ClusterID, a.Prepared, a.Removed, a.Joined = id.ClusterID, id.Prepared, id.Removed, id.Joined
-	a.MaxLevel, a.Floor = n.levels.supported(), keyspace.FloorLevel
+	a.MaxLevel = n.levels.supported()
 	return nil
 }
 
@@ -85,7 +85,7 @@ func (req stateRequest) answer(ctx context.Context, n *Node, _ string, a *stateA
 
 func (statusRequest) answer(_ context.Context, n *Node, _ string, a *statusAnswer) error {
 	return n.answerLocally(&a.answerHead, func() error {
-		a.Status = new(n.status())
+		a.Status, a.Floor = new(n.status()), keyspace.FloorLevel
 		a.nodeReport = n.report()
 		return nil
 	})

@@ -24,7 +24,6 @@ type answerHead struct {
 	OK        bool                  `json:"ok"`
 	Reason    string                `json:"reason,omitempty"`    // why OK is false
 	MaxLevel  int                   `json:"max_level,omitempty"` // as in Status
-	Floor     int                   `json:"floor,omitempty"`     // keyspace.FloorLevel; 0 from release 0.12 or an earlier one
 }
 
 func (a *answerHead) refuse(format string, args ...any) {
@@ -64,6 +63,7 @@ type (
 		answerHead
 		nodeReport
 		Status *Status `json:"status,omitempty"`
+		Floor  int     `json:"floor,omitempty"` // keyspace.FloorLevel; 0 from release 0.12 or an earlier one
 	}
 
 	// nodeReport is what the sender learns from both of these answers (Node.learnFrom).

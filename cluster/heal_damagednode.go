@@ -110,7 +110,7 @@ func (p *DamagedNode) HandleControl(_ context.Context, from string, data []byte)
 	}
 	n, disk := p.node, p.State()
 	id := n.identity.Get()
-	head := answerHead{ClusterID: id.ClusterID, Joined: id.Joined, OK: true, MaxLevel: max(n.cfg.MaxLevel, id.Format), Floor: keyspace.FloorLevel}
+	head := answerHead{ClusterID: id.ClusterID, Joined: id.Joined, OK: true, MaxLevel: max(n.cfg.MaxLevel, id.Format)}
 	report, impaired := nodeReport{Quarantined: true}, faultText(disk.Fault, disk.Detail)
 	switch req.Op {
 	case opState:
@@ -118,7 +118,7 @@ func (p *DamagedNode) HandleControl(_ context.Context, from string, data []byte)
 	case opLog:
 		return json.Marshal(logAnswer{answerHead: head, Quarantined: true, Impaired: impaired, Disk: disk})
 	case opStatus:
-		return json.Marshal(statusAnswer{answerHead: head, nodeReport: report, Status: &Status{
+		return json.Marshal(statusAnswer{answerHead: head, nodeReport: report, Floor: keyspace.FloorLevel, Status: &Status{
 			ID: id.Name, RaftID: id.ID, Role: RoleCandidate, RespAddr: n.cfg.RespAddr, HTTPAddr: n.cfg.HTTPAddr, PeerAddr: n.cfg.PeerAddr,
 			Version: n.cfg.Version, ClusterID: id.ClusterID, LastContactMS: -1, MaxLevel: head.MaxLevel, Problem: disk.String(), Disk: disk,
 		}})

@@ -17,6 +17,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
 	"github.com/raftcask/raftcask/cluster/internal/placement"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -131,7 +132,7 @@ func (m *membership) welcome(ctx context.Context, s *raftInstance, servers []raf
 	if reason := m.levels.refusal(a.MaxLevel); reason != "" {
 		return m.refuse(ctx, node, reason)
 	}
-	if a.Floor == 0 {
+	if a.MaxLevel == keyspace.FloorLevel {
 		status, err := ask(ctx, m.group.send, node.ID, statusRequest{})
 		if err != nil {
 			return err
