@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster/internal/watermark"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // Control messages carry all that nodes ask each other beside Raft and forwarded commands. They are
@@ -34,10 +35,14 @@ type request[A any] interface {
 type envelope struct {
 	Op         string         `json:"op"`
 	From       string         `json:"from"`            // node id; empty if a node asks itself
-	Watermarks *watermark.Set `json:"marks,omitempty"` // if carriesWatermarks(Op), from feature level 3 on
+	Watermarks *watermark.Set `json:"marks,omitempty"` // if carriesWatermarks(Op)
+	Floor      int            `json:"floor,omitempty"` // if invites(Op); as in statusAnswer
 }
 
 func carriesWatermarks(op string) bool { return op == opState || op == opStatus }
+
+// invites reports whether an operation brings a node into the sender's cluster.
+func invites(op string) bool { return op == opWelcome || op == opPrepare }
 
 // isReport reports whether the answer to an operation may exceed one packet.
 func isReport(op string) bool { return op == opStatus || op == opHealth || op == opTrace }
@@ -118,6 +123,9 @@ func (n *Node) sendToAddr(ctx context.Context, addr string, x exchange) error {
 
 func (n *Node) call(ctx context.Context, timeout time.Duration, addr string, x exchange) error {
 	head := envelope{Op: x.op, From: n.ID()}
+	if invites(x.op) {
+		head.Floor = keyspace.FloorLevel
+	}
 	if carriesWatermarks(x.op) {
 		head.Watermarks = n.watermarks.tell()
 	}
@@ -139,8 +147,9 @@ func (n *Node) call(ctx context.Context, timeout time.Duration, addr string, x e
 	if err := json.Unmarshal(data, x.answer); err != nil {
 		return fmt.Errorf("answer of %s to %s is not understood: %w", addr, x.op, err)
 	}
-	from, _, _ := strings.Cut(addr, "@")
-	n.learnFrom(from, x, time.Since(sent))
+	if from, _, _ := strings.Cut(addr, "@"); n.group != nil { // nil in checkMembers
+		n.learnFrom(from, x, time.Since(sent))
+	}
 	return nil
 }
 
@@ -151,14 +160,11 @@ func (n *Node) learnFrom(from string, x exchange, took time.Duration) {
 	case *stateAnswer:
 		report = &a.nodeReport
 		n.watermarks.hear(from, a.Watermarks)
-		if disk := n.watermarks.checkRelease(from, a.MaxLevel); disk != nil && a.Disk == nil {
-			a.Quarantined, a.Disk, a.Impaired = true, disk, faultText(disk.Fault, disk.Detail)
-		}
 	case *statusAnswer:
 		report = &a.nodeReport
 		n.watermarks.hear(from, a.Watermarks)
-		if disk := n.watermarks.checkRelease(from, a.MaxLevel); disk != nil && a.Status != nil {
-			a.Quarantined, a.Status.Ready, a.Status.Disk, a.Status.Problem = true, false, disk, disk.String()
+		if a.isBeforeLastRelease() {
+			a.Status.Ready, a.Status.Problem = false, tooOld
 		}
 	default:
 		return
@@ -206,6 +212,11 @@ func (n *Node) HandleControl(ctx context.Context, from string, data []byte) ([]b
 	x, err := decode(data)
 	if err != nil {
 		return nil, err
+	}
+	if head.Floor == 0 && invites(head.Op) {
+		if err := n.stopBeside(ctx, head.From); err != nil {
+			return nil, err
+		}
 	}
 	if head.Watermarks != nil {
 		n.hearWatermarks(head.From, head.Watermarks)

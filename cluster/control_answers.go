@@ -11,6 +11,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/triage"
 	"github.com/raftcask/raftcask/internal/data/downgrade"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // This file has the method answer of each control request, in the order of control_messages.go.
@@ -84,7 +85,7 @@ func (req stateRequest) answer(ctx context.Context, n *Node, _ string, a *stateA
 
 func (statusRequest) answer(_ context.Context, n *Node, _ string, a *statusAnswer) error {
 	return n.answerLocally(&a.answerHead, func() error {
-		a.Status = new(n.status())
+		a.Status, a.Floor = new(n.status()), keyspace.FloorLevel
 		a.nodeReport = n.report()
 		return nil
 	})

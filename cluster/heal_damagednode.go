@@ -11,6 +11,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/triage"
 	"github.com/raftcask/raftcask/fsm"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
@@ -117,7 +118,7 @@ func (p *DamagedNode) HandleControl(_ context.Context, from string, data []byte)
 	case opLog:
 		return json.Marshal(logAnswer{answerHead: head, Quarantined: true, Impaired: impaired, Disk: disk})
 	case opStatus:
-		return json.Marshal(statusAnswer{answerHead: head, nodeReport: report, Status: &Status{
+		return json.Marshal(statusAnswer{answerHead: head, nodeReport: report, Floor: keyspace.FloorLevel, Status: &Status{
 			ID: id.Name, RaftID: id.ID, Role: RoleCandidate, RespAddr: n.cfg.RespAddr, HTTPAddr: n.cfg.HTTPAddr, PeerAddr: n.cfg.PeerAddr,
 			Version: n.cfg.Version, ClusterID: id.ClusterID, LastContactMS: -1, MaxLevel: head.MaxLevel, Problem: disk.String(), Disk: disk,
 		}})

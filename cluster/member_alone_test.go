@@ -73,10 +73,14 @@ func TestNodeWithoutJoinEntersNoCluster(t *testing.T) {
 	})
 }
 
+// No watermark exposes the copy, which would otherwise go into quarantine.
 func TestCopyFromBeforeTheClusterGrewStopsWithoutJoin(t *testing.T) {
 	t.Parallel()
 	clustertest.InVirtualTime(t, func(t *testing.T) {
-		c := newTestCluster(t, aloneAsInServe)
+		c := newTestCluster(t, func(cfg *Config) {
+			aloneAsInServe(cfg)
+			hideWatermarksOfN1(cfg)
+		})
 		n1 := c.mustStart("n1", "", 1)
 		c.write("lock", "ada")
 		c.kill(n1)
