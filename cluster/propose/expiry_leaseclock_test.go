@@ -192,9 +192,17 @@ func TestClusterWithoutLeasesWritesNoTicks(t *testing.T) {
 	})
 }
 
-func renew(id string) func(tx *Tx) {
+func renew(id string) func(tx *Tx) { return leaseCommand("RENEW " + id) }
+
+// undone takes an operation back. A long command that has nearly renewed or ended a lease holds its
+// renewals up.
+func undone(op func(tx *Tx)) func(tx *Tx) {
+	return func(tx *Tx) { tx.Try(func() bool { op(tx); return false }) }
+}
+
+func leaseCommand(args string) func(tx *Tx) {
 	lease, _ := command.Find([]byte("LEASE"))
-	call := command.Call{Args: bytes.Fields([]byte("LEASE RENEW " + id))}
+	call := command.Call{Args: bytes.Fields([]byte("LEASE " + args))}
 	call.Spec, _ = lease.Sub(call.Args)
 	call = call.By(command.Caller{})
 	return func(tx *Tx) { call.Run(tx, nil) }
@@ -215,6 +223,7 @@ func TestDeadHoldersLeaseEndsOnTimeBesideALongCommand(t *testing.T) {
 		alive, renewed, frozen := l.grant(2000), l.grant(2000), l.grant(2000)
 		long := beginPaused(l.Proposer, func(tx *Tx) {
 			lines("SET a v LEASE " + alive + "; SET b v LEASE " + frozen)(tx)
+			undone(renew(alive))(tx)
 			renew(renewed)(tx)
 		}, nil)
 		l.wantHeld(renew(alive))
@@ -244,7 +253,7 @@ func TestRenewalThatALongCommandHoldsOutlastsTheLeader(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		l := sweepingLeader(t)
 		id := l.holdLock(2000)
-		long := beginPaused(l.Proposer, lines("DEL lock"), nil)
+		long := beginPaused(l.Proposer, undone(leaseCommand("REVOKE "+id)), nil)
 		l.wantHeld(renew(id))
 		time.Sleep(10 * time.Second)
 		l.SetTerm(0)
@@ -276,7 +285,7 @@ func TestEtcdLeaseOutlastsAHeldRenewalOnItsStream(t *testing.T) {
 			}
 		}
 		mustAll(t, do(l.Proposer, func(tx *Tx, _ int) { etcd(mvcc.Grant, 1)(tx); etcd(mvcc.Grant, 2)(tx) }))
-		long := beginPaused(l.Proposer, etcd(mvcc.TimeToLive, 1), nil)
+		long := beginPaused(l.Proposer, undone(etcd(mvcc.Revoke, 1)), nil)
 		l.wantHeld(etcd(mvcc.Renew, 1))
 		time.Sleep(10 * time.Second)
 		must(t, long.end())
@@ -287,7 +296,7 @@ func TestEtcdLeaseOutlastsAHeldRenewalOnItsStream(t *testing.T) {
 	})
 }
 
-// The list holds up the renewals of all leases, also of those that its user does not see.
+// The list reads all leases, also those that its user does not see.
 func TestLongTransactionThatListsLeasesEndsNone(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		l := sweepingLeader(t)
@@ -297,10 +306,11 @@ func TestLongTransactionThatListsLeasesEndsNone(t *testing.T) {
 		list.Spec, _ = lease.Sub(list.Args)
 		list = list.By(command.Caller{User: "other", Limited: true})
 		long := beginPaused(l.Proposer, func(tx *Tx) { list.Run(tx, nil) }, nil)
-		l.wantHeld(renew(id))
-		time.Sleep(10 * time.Second)
+		for range 10 {
+			must(t, offerOp(l.Proposer, t, renew(id)))
+			time.Sleep(time.Second)
+		}
 		must(t, long.end())
-		time.Sleep(2 * sweepPause) // the renewal comes again from a follower
 		if got := l.ask("LEASE RENEW %s", id); got.Int() != 2000 {
 			t.Errorf("a renewal that was sent in time got %v", got)
 		}

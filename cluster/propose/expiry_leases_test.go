@@ -62,7 +62,8 @@ func (l leaseLeader) wantOnly(keys ...string) {
 	var got []string
 	for cursor, first := uint64(0), true; first || cursor != 0; first = false {
 		cursor = l.raft.store.ScanKeys(cursor, 100, func(key []byte, _ engine.Item) {
-			if !keyspace.IsSetting(key) {
+			unaskedClock := bytes.Equal(key, keyspace.LeaseClock) && !slices.Contains(keys, string(key))
+			if !keyspace.IsSetting(key) && !unaskedClock {
 				got = append(got, string(key))
 			}
 		})

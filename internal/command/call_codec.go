@@ -18,7 +18,7 @@ import (
 //
 //	calls:   version(1) count { argc { len bytes }* }*        args[0] is the command's name
 //	replies: version(1) count { reply }*
-//	reply:   form<<5|kind then                                 forms exist from feature level 1
+//	reply:   form<<5|kind then
 //	         None, Nil, NilArray  nothing
 //	         Simple, Error,
 //	         Verbatim, Bulk       len bytes
@@ -253,7 +253,7 @@ func (c Call) By(who Caller) Call {
 	name, _, _ := strings.Cut(c.Spec.Name, "|") // a subcommand stays the next argument
 	c.Args[0] = fmt.Appendf(nil, "%s %s %t %s", name, who.User, who.Limited, who.Addr)
 	if who.ID != "" {
-		c.Args[0] = fmt.Appendf(c.Args[0], " %s", who.ID) // earlier versions take it for a part of Addr
+		c.Args[0] = fmt.Appendf(c.Args[0], " %s", who.ID)
 	}
 	return c
 }

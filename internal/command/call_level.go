@@ -7,7 +7,7 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
-// level is the option for Spec.Level.
+// level is the option for Spec.Level. Only a command that the last release lacks has it.
 type level int
 
 func (l level) apply(s *Spec) { s.Level = int(l) }
@@ -27,22 +27,13 @@ func levelOf(tx Tx) int {
 	return level
 }
 
-// Early returns the reply that a command has while the cluster is below its level, or nil if it is
-// refused then. That reply needs no data.
-func (s *Spec) Early(args [][]byte) *Reply {
-	if s.early == nil {
-		return nil
-	}
-	return s.early(args)
-}
-
 // lacksLevel is LevelTooLow for a command that is being evaluated. If the level can rise, the leader
 // takes the whole transaction or script back, and runs it again then.
-func lacksLevel(tx Tx, name string, level int) Reply {
+func lacksLevel(tx Tx, spec *Spec) Reply {
 	if leader := tx.Env().Leader; leader != nil {
-		leader.NeedLevel(downgrade.Need{Level: level, By: strings.ToUpper(name)})
+		leader.NeedLevel(downgrade.Need{Level: spec.Level, By: strings.ToUpper(spec.Name)})
 	}
-	return *LevelTooLow(&Spec{Name: name, Level: level}, `"raftcask cluster status" says why`)
+	return *LevelTooLow(spec, `"raftcask cluster status" says why`)
 }
 
 // LevelTooLow is the reply to a command whose feature level the cluster has not reached. The reason

@@ -125,11 +125,7 @@ func (c *Call) logsOnlyPieces(tx Tx) bool {
 	if meta.Kind == keyspace.Pieces {
 		return true
 	}
-	if meta.ValueLen >= threshold.Bytes(cutAtBytes) || c.Spec.reach.of(c.Args) < int64(threshold.Bytes(cutAtBytes)) {
-		return false
-	}
-	level, _, _, _ := tx.Get(keyspace.Level) // after an error, the estimate is only too high
-	return keyspace.ParseLevel(level) >= keyspace.LevelPieces
+	return meta.ValueLen < threshold.Bytes(cutAtBytes) && c.Spec.reach.of(c.Args) >= int64(threshold.Bytes(cutAtBytes))
 }
 
 // EffectBytes is EffectBytesOn for a store without strings in pieces. The function present returns

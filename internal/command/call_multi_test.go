@@ -43,8 +43,8 @@ func TestForgedTransactionIsRefused(t *testing.T) {
 	}
 	mem := commandtest.New()
 	for _, call := range forged {
-		if reply := evaluate(mem, call); !strings.HasPrefix(reply.Text(), "ERR not applied: ") || mem.Len() != 0 {
-			t.Errorf("%q: %v, and there are %d keys", call.Args, reply, mem.Len())
+		if reply := evaluate(mem, call); !strings.HasPrefix(reply.Text(), "ERR not applied: ") || keysIn(mem) != 0 {
+			t.Errorf("%q: %v, and there are %d keys", call.Args, reply, keysIn(mem))
 		}
 	}
 	if reply := evaluate(mem, good); reply.String() != "1) OK\n2) \"1\"" {
@@ -61,8 +61,8 @@ func TestTransactionIsBounded(t *testing.T) {
 		for range 65 {
 			calls = append(calls, parse(t, line))
 		}
-		if reply := evaluate(mem, command.TransactionCall(nil, calls)); !strings.HasPrefix(reply.Text(), "ERR not applied: the ") || mem.Len() != 1 {
-			t.Errorf("%s: %.100v, and there are %d keys", line, reply, mem.Len())
+		if reply := evaluate(mem, command.TransactionCall(nil, calls)); !strings.HasPrefix(reply.Text(), "ERR not applied: the ") || keysIn(mem) != 1 {
+			t.Errorf("%s: %.100v, and there are %d keys", line, reply, keysIn(mem))
 		}
 	}
 }
@@ -73,8 +73,8 @@ func TestTransactionWithAnUnreadableValueHasNoEffect(t *testing.T) {
 	mem := commandtest.New()
 	for _, line := range []string{"GET bad", "MGET a bad", "APPEND bad x"} {
 		call := command.TransactionCall(nil, []command.Call{parse(t, "SET a 1"), parse(t, line), parse(t, "SET b 1")})
-		if reply := call.Run(damaged{mem}, nil); !strings.HasPrefix(reply.Text(), "ERR not applied: ") || mem.Len() != 0 {
-			t.Errorf("%s: %v, and there are %d keys", line, reply, mem.Len())
+		if reply := call.Run(damaged{mem}, nil); !strings.HasPrefix(reply.Text(), "ERR not applied: ") || keysIn(mem) != 0 {
+			t.Errorf("%s: %v, and there are %d keys", line, reply, keysIn(mem))
 		}
 	}
 }
@@ -123,8 +123,8 @@ func TestOldLeaderRefusesAModeAndTheClientLearnsWhy(t *testing.T) {
 	mem := commandtest.New()
 	replies := []command.Reply{evaluate(mem, call)}
 	command.ExplainOldLeader([]command.Call{call}, replies)
-	if !strings.HasSuffix(replies[0].Text(), "upgrade the cluster first") || mem.Len() != 0 {
-		t.Errorf("got %v, and there are %d keys", replies[0], mem.Len())
+	if !strings.HasSuffix(replies[0].Text(), "upgrade the cluster first") || keysIn(mem) != 0 {
+		t.Errorf("got %v, and there are %d keys", replies[0], keysIn(mem))
 	}
 }
 
@@ -143,3 +143,5 @@ func TestModeSurvivesForwardingAndNewRights(t *testing.T) {
 		}
 	}
 }
+
+func keysIn(mem *commandtest.Memory) int { return mem.KeysByDatabase()[0] }

@@ -6,7 +6,6 @@ package command
 import (
 	"fmt"
 
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/receipt"
 	"github.com/raftcask/raftcask/internal/data/refusal"
 )
@@ -15,7 +14,7 @@ import (
 var once = row("once", -3, Write, "write noscript fast", noKeys, "transactions", "7.4.0", "slot number [command [argument ...]]",
 	"Run a write at most once for a slot and a number. Without a command, return the reply of that write, or make sure that it never runs.",
 	func(Tx, [][]byte) Reply { return Err("ERR ONCE must be the first word of a client's command") },
-	wraps(3), level(keyspace.LevelReceipts), Unrestricted, differs("Redis lacks this command."))
+	wraps(3), Unrestricted, differs("Redis lacks this command."))
 
 var onceRows = []*Spec{once}
 
@@ -33,9 +32,6 @@ func (c Call) IsOnce() bool { return c.ticket != nil }
 // runOnce is Run for a call with a ticket.
 func (c *Call) runOnce(tx Tx, scripts Interpreter) Reply {
 	t := c.ticket
-	if !ruleOf(tx).Whole {
-		return *LevelTooLow(once, `"raftcask cluster status" says why`)
-	}
 	last, replyBytes, err := tx.Receipt(*t)
 	switch {
 	case err != nil:

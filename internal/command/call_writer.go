@@ -3,8 +3,7 @@ package command
 // A client with CLIENT TRACKING NOLOOP must not hear of its own writes. Its node learns of all
 // writes from the log, so the log must say which ones are that client's (note.Writer).
 
-// WrittenBy returns the call with a number that stands for its client; 0 stands for nobody. The
-// cluster must have feature level 1.
+// WrittenBy returns the call with a number that stands for its client; 0 stands for nobody.
 func (c Call) WrittenBy(writer uint64) Call {
 	if c.Spec.Class == Write {
 		c.writer = writer

@@ -15,10 +15,10 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/glob"
 )
 
-// typed sets the group and the feature level of the rows of one type.
+// typed sets the group of the rows of one type.
 func typed(group string, rows ...*Spec) []*Spec {
 	for _, s := range rows {
-		s.Group, s.Level = group, keyspace.LevelCollections
+		s.Group = group
 	}
 	return rows
 }

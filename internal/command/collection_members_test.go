@@ -13,11 +13,10 @@ import (
 	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/command/commandtest"
 	"github.com/raftcask/raftcask/internal/command/eval"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/note"
 )
 
-// observed is a data set at feature level 1. It records keyspace events, and counts reads.
+// observed is a data set that records keyspace events, and counts reads.
 type observed struct {
 	*commandtest.Memory
 	t      testing.TB
@@ -27,9 +26,6 @@ type observed struct {
 
 func newObserved(t testing.TB) *observed {
 	c := &observed{Memory: commandtest.New(), t: t}
-	if err := c.Put(keyspace.Level, []byte("1"), 0); err != nil {
-		t.Fatal(err)
-	}
 	return c
 }
 

@@ -77,14 +77,13 @@ type Spec struct {
 	blocks     *blocks // nil if the command never waits
 
 	secretAfter []string // see Secret
-	// early, if set, answers below Level. If it returns nil, the command is refused as others are.
-	early func(args [][]byte) *Reply
 
 	Syntax  string // the arguments, as a manual writes them: "key value [NX|XX]"
 	Summary string
 	Since   string // the Redis version that introduced it
 	Group   string // such as string, generic or server
-	// Level is the feature level that the cluster must have reached for the command.
+	// Level is the feature level that the cluster must have reached for the command. It is 0
+	// if the last release has the command.
 	Level int
 	// Difference says in one sentence how the command differs from that of Redis. It is empty if
 	// there is no difference.
@@ -217,12 +216,11 @@ func (c *Call) Run(tx Tx, scripts Interpreter) (reply Reply) {
 	case c.IsTransaction():
 		return runTransaction(inner, scripts, c.Args)
 	case c.Spec.Level > 0 && levelOf(tx) < c.Spec.Level:
-		if early := c.Spec.Early(c.Args); early != nil {
-			return *early
-		}
-		return lacksLevel(tx, c.Spec.Name, c.Spec.Level)
+		return lacksLevel(tx, c.Spec)
 	case c.namesHidden(tx):
 		return *errReserved()
+	case c.Spec.Is(ownRecords):
+		inner = WithoutStrays(inner)
 	case c.DB != 0 && !c.Spec.Script:
 		inner = c.enterDatabase(inner)
 	case c.Spec.Script && scripts != nil && c.Pop != nil:

@@ -35,7 +35,7 @@ var consulRows = []*Spec{
 }
 
 func consulRow(name string, arity int, class Class, flags string, keys []keyRange, syntax, summary string, run func(Tx, [][]byte) Reply, options ...option) *Spec {
-	return row("consul|"+name, arity, class, flags+" noscript", keys, "generic", "7.4.0", syntax, summary, run, append(options, level(keyspace.LevelConsul), differs("Redis lacks this command."))...)
+	return row("consul|"+name, arity, class, flags+" noscript", keys, "generic", "7.4.0", syntax, summary, run, append(options, differs("Redis lacks this command."))...)
 }
 
 const (

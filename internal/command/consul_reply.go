@@ -1,13 +1,12 @@
 package command
 
 // This file has the replies of CONSUL, each with its encoder and its decoder. A reply is a list
-// that is read by position, also by nodes of release 0.3. So a new field goes to the end, and a
-// decoder must do without it.
+// that is read by position, also by nodes of the last release. So a new field goes to the end, and
+// a decoder must do without it for one release.
 
 import (
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
 )
 
@@ -92,13 +91,7 @@ func (f *ConsulFailure) reply() Reply {
 
 func parseConsulFailure(r *Reply) ConsulFailure {
 	f := r.Elems()
-	failure := ConsulFailure{Op: int(f[0].Int()), Reason: string(f[1].Bytes()), Code: ConsulConditionFailed}
-	if len(f) > 2 {
-		failure.Code = ConsulCode(f[2].Int())
-	} else if strings.HasPrefix(failure.Reason, invalidSession) { // from a leader of release 0.3
-		failure.Code = ConsulInvalidSession
-	}
-	return failure
+	return ConsulFailure{Op: int(f[0].Int()), Reason: string(f[1].Bytes()), Code: ConsulCode(f[2].Int())}
 }
 
 // ConsulOutcome is the reply to a transaction: [revision, failures, results]. Without a failure,
@@ -134,7 +127,7 @@ type ConsulSessions struct {
 	// Index is the revision at which a lease last began or ended, or 0 while there is no lease.
 	Index    uint64
 	Sessions []ConsulSession
-	// Revision is one up to which the reply shows all writes, or 0 in a reply of release 0.3.
+	// Revision is one up to which the reply shows all writes.
 	Revision uint64
 }
 
@@ -159,10 +152,7 @@ func (m sessionsVersion) reply(leases ...lease) Reply {
 
 // ParseConsulSessions reads the reply to CONSUL SESSION or SESSIONS.
 func ParseConsulSessions(r *Reply) ConsulSessions {
-	s := ConsulSessions{Index: uint64(r.Elems()[0].Int())}
-	if len(r.Elems()) > 2 {
-		s.Revision = uint64(r.Elems()[2].Int())
-	}
+	s := ConsulSessions{Index: uint64(r.Elems()[0].Int()), Revision: uint64(r.Elems()[2].Int())}
 	for _, lease := range r.Elems()[1].Elems() {
 		f := lease.Elems()
 		s.Sessions = append(s.Sessions, ConsulSession{

@@ -11,7 +11,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
 	"github.com/raftcask/raftcask/internal/data/txenv"
 	"github.com/raftcask/raftcask/internal/sys/buffer"
@@ -27,7 +26,7 @@ var etcdRows = []*Spec{
 		etcdRow("compact", 3, Write, write, "revision", "Drop the history of etcd's keys before a revision.", Audited),
 		etcdRow("import", 3, Write, grow, "id", "Begin an import from etcd; \"raftcask import\" sends it.", Audited, Walks),
 		row("etcd|auth", -4, Server, admin, noKeys, "generic", "7.4.0", "ALL|ETCD change [argument ...]", "Change the users and roles of etcd's API; etcdctl sends it.", nil,
-			Explicit, Audited, Passwords, Administration, NotInTransaction, level(keyspace.LevelEtcdUsers), differs("Redis lacks this command.")),
+			Explicit, Audited, Passwords, Administration, NotInTransaction, differs("Redis lacks this command.")),
 		etcdRow("info", 2, Read, read, "", "Return the revision of etcd's keys, and count them."),
 		etcdRow("get", 3, Read, read, "key", "Read one of etcd's keys, with its revisions."),
 		etcdRow("keys", -3, ReadAll, read, "prefix [AFTER key] [COUNT count]", "List etcd's keys that begin with a prefix, in order.", Walks))),
@@ -35,7 +34,7 @@ var etcdRows = []*Spec{
 
 func etcdRow(name string, arity int, class Class, flags, syntax, summary string, options ...option) *Spec {
 	s := row("etcd|"+name, arity, class, flags+" noscript admin", noKeys, "generic", "7.4.0", syntax, summary, nil, append(options,
-		Explicit, NotInTransaction, ownRecords, level(keyspace.LevelEtcd), differs("Redis lacks this command."),
+		Explicit, NotInTransaction, ownRecords, differs("Redis lacks this command."),
 		secretAfter{"READ", "SCAN", "WRITE", "PRUNE", "GET", "KEYS", "AFTER"})...)
 	s.Run = func(tx Tx, args [][]byte) Reply { return runEtcd(tx, s, args) }
 	return s
@@ -176,11 +175,11 @@ const etcdTimerBytes = 8
 
 // expireEtcdLease is ExpireLease for one of etcd's leases.
 func expireEtcdLease(tx Tx, id []byte, grace time.Duration) {
-	must(mvcc.Expire(etcdRecords{tx}, id, func(deadline int64) bool { return timerDue(tx, id, deadline, grace) }))
+	must(mvcc.Expire(EtcdRecords(tx), id, func(deadline int64) bool { return timerDue(tx, id, deadline, grace) }))
 }
 
 // EtcdRecords returns tx as package mvcc needs it.
-func EtcdRecords(tx Tx) mvcc.Records { return etcdRecords{tx} }
+func EtcdRecords(tx Tx) mvcc.Records { return etcdRecords{WithoutStrays(tx)} }
 
 type etcdRecords struct{ tx Tx }
 
@@ -212,9 +211,8 @@ func (r etcdRecords) StopTimer(id []byte) error   { return stopTimer(r.tx, id) }
 func (r etcdRecords) Crowded() bool               { return claimOf(r.tx).Crowded() }
 func (r etcdRecords) Now() int64                  { return leaseNow(r.tx) }
 
-func (r etcdRecords) NeedLevel(name string, level int)         { lacksLevel(r.tx, name, level) }
 func (r etcdRecords) StartTimer(id []byte, millis int64) int64 { return startTimer(r.tx, id, millis) }
-func (r etcdRecords) Renew(id []byte, millis int64) bool       { return renewApart(r.tx, id, millis) }
+func (r etcdRecords) Renew(id []byte, millis int64)            { renewApart(r.tx, id, millis) }
 func (r etcdRecords) RenewedUntil(id []byte) int64             { return renewedUntil(r.tx, id) }
 
 // Fetcher implements mvcc.Paged.

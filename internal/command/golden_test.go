@@ -16,7 +16,6 @@ import (
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/commandtest"
 	"github.com/raftcask/raftcask/internal/command/describe"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 var update = flag.Bool("update", false, "write what the commands answer into testdata/*.txt")
@@ -27,10 +26,9 @@ var update = flag.Bool("update", false, "write what the commands answer into tes
 //	clock 1000     sets the clock, in Unix milliseconds
 //	wait 1.5s      moves the clock forward
 //	limit 16       bounds the length of a value
-//	level 1        sets the feature level
 //	select 1       chooses the database
 //	> SET k "a b"  a command; a word in double quotes is a Go string
-//	! GEOADD …     a command that must be unknown, or refused for the feature level
+//	! BGSAVE       a command that must be unknown
 //
 // The lines below a command are its reply, as redis-cli would show it, and its effects, each after
 // a "~".
@@ -103,8 +101,6 @@ func (s *script) replay(text []byte) []byte {
 			s.clock = time.UnixMilli(s.number(rest))
 		case verb == "limit":
 			s.mem.MaxValueBytes = int(s.number(rest))
-		case verb == "level":
-			_ = s.mem.Put(keyspace.Level, []byte(rest), 0) // it fails only for a long value
 		case verb == "select":
 			s.db = int(s.number(rest))
 		case verb == "wait":
@@ -130,13 +126,13 @@ func (s *script) replay(text []byte) []byte {
 }
 
 // unreached matches the replies to a command whose code has not run.
-var unreached = regexp.MustCompile(`^ERR (unknown (sub)?command|[A-Z -]+ is not supported: |not applied: .* needs feature level)`)
+var unreached = regexp.MustCompile(`^ERR (unknown (sub)?command|[A-Z -]+ is not supported: )`)
 
 // checkReached keeps -update from recording a refusal as the reply of a new command.
 func (s *script) checkReached(line string, reply command.Reply) {
 	refused, wanted := reply.IsErr() && unreached.MatchString(reply.Text()), line[0] == '!'
 	if refused && !wanted {
-		s.t.Errorf(`%s: %s. Add a line such as "level %d" above it, or begin it with "!" if it must be refused`, line, reply.Text(), keyspace.KnownLevel)
+		s.t.Errorf(`%s: %s. Begin it with "!" if it must be refused`, line, reply.Text())
 	}
 	if wanted && !refused {
 		s.t.Errorf("%s: got %s, want a refusal", line, reply)

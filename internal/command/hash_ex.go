@@ -6,16 +6,14 @@ package command
 import (
 	"cmp"
 	"math"
-
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 const timeOptions = "EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds"
 
 var hashExRows = []*Spec{
-	row("hsetex", -6, Write, growFast, oneKey(updates|creates), "hash", "8.0.0", "key [NX|XX] [FNX|FXX] ["+timeOptions+"|KEEPTTL] FIELDS numfields field value [field value ...]", "Set fields of a hash, and their expiry.", runHSetEx, level(keyspace.LevelRedis8), differs("NX and XX, which concern the key, are Valkey's.")),
-	row("hgetex", -5, Write, writeFast, oneKey(changes), "hash", "8.0.0", "key ["+timeOptions+"|PERSIST] "+fieldList, "Return the values of fields, and change their expiry.", runHGetEx, level(keyspace.LevelRedis8)),
-	row("hgetdel", -5, Write, writeFast, oneKey(takes), "hash", "8.0.0", "key "+fieldList, "Return the values of fields, and remove the fields.", runHGetDel, level(keyspace.LevelRedis8)),
+	row("hsetex", -6, Write, growFast, oneKey(updates|creates), "hash", "8.0.0", "key [NX|XX] [FNX|FXX] ["+timeOptions+"|KEEPTTL] FIELDS numfields field value [field value ...]", "Set fields of a hash, and their expiry.", runHSetEx, differs("NX and XX, which concern the key, are Valkey's.")),
+	row("hgetex", -5, Write, writeFast, oneKey(changes), "hash", "8.0.0", "key ["+timeOptions+"|PERSIST] "+fieldList, "Return the values of fields, and change their expiry.", runHGetEx),
+	row("hgetdel", -5, Write, writeFast, oneKey(takes), "hash", "8.0.0", "key "+fieldList, "Return the values of fields, and remove the fields.", runHGetDel),
 }
 
 // fieldExpiry is what HSETEX or HGETEX does to the expiry of its fields.

@@ -34,7 +34,7 @@ var hashExpireRows = []*Spec{
 }
 
 func fieldsRow(name string, arity int, class Class, flags string, access Access, syntax, summary string, run func(Tx, [][]byte) Reply) *Spec {
-	return row(name, arity, class, flags, oneKey(access), "hash", "7.4.0", syntax, summary, run, level(keyspace.LevelFieldExpiry))
+	return row(name, arity, class, flags, oneKey(access), "hash", "7.4.0", syntax, summary, run)
 }
 
 // The answers for one field.

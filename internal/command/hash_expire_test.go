@@ -50,7 +50,7 @@ func textsOf(r command.Reply) (texts []string) {
 
 // fieldsRun sends random commands to two hashes, and to their models.
 type fieldsRun struct {
-	levelOne
+	runner
 	*rand.Rand
 	hashes map[string]modelHash
 	names  int
@@ -197,8 +197,7 @@ func (r *fieldsRun) compare(key string) {
 func TestFieldsExpireAsInAModel(t *testing.T) {
 	for seed, names := range []int{4, 30, 400} {
 		t.Run(fmt.Sprint(names, " names"), func(t *testing.T) {
-			r := &fieldsRun{newLevelOne(t), rand.New(rand.NewPCG(uint64(seed), 1)), map[string]modelHash{"a": {}, "b": {}}, names}
-			r.replay([]byte("level 3"))
+			r := &fieldsRun{newRunner(t), rand.New(rand.NewPCG(uint64(seed), 1)), map[string]modelHash{"a": {}, "b": {}}, names}
 			r.db = seed
 			for range 20_000 / (5 + names/10) {
 				r.step()
@@ -215,8 +214,7 @@ func TestFieldsExpireAsInAModel(t *testing.T) {
 }
 
 func TestKeyTooLongForATimerGetsNoTimes(t *testing.T) {
-	s := newLevelOne(t)
-	s.replay([]byte("level 3"))
+	s := newRunner(t)
 	long := strings.Repeat("k", command.MaxKeyBytes-keyspace.FieldTimerOverhead+1)
 	s.do("HSET", long, "f", "v")
 	if reply := s.try("HEXPIRE", long, 10, "FIELDS", 1, "f"); !strings.HasPrefix(reply.Text(), "ERR not applied: the key of") {

@@ -19,7 +19,7 @@ var keyRows = []*Spec{
 	row("rename", 3, Write, write, twoKeys(takes|logged, overwrites), "generic", "1.0.0", "key newkey", "Give a key another name.", runRename),
 	row("renamenx", 3, Write, writeFast, twoKeys(takes|logged, inserts), "generic", "1.0.0", "key newkey", "Give a key another name that does not exist yet.", runRenameNX),
 	row("copy", -3, Write, grow, twoKeys(reads|logged, overwrites), "generic", "6.2.0", "source destination [DB destination-db] [REPLACE]", "Copy a value to another key.", runCopy, differs("A collection of more than 512 MiB is not copied.")),
-	row("move", 3, Write, writeFast, oneKey(changes|logged), "generic", "1.0.0", "key db", "Move a key to another database.", runMove, level(keyspace.LevelDatabases)),
+	row("move", 3, Write, writeFast, oneKey(changes|logged), "generic", "1.0.0", "key db", "Move a key to another database.", runMove),
 	explained(container(row("object", -2, Connection, "", noKeys, "generic", "2.2.3", "subcommand [argument ...]", "Tell how a value is kept.", nil, differs("FREQ and IDLETIME are missing.")),
 		row("object|encoding", 3, Read, read, subKey(looks), "generic", "2.2.3", "key", "Name the encoding that Redis would choose.", runObjectEncoding, differs("The answer follows from the value alone, not from the commands that made it.")),
 		row("object|refcount", 3, Read, read, subKey(looks), "generic", "2.2.3", "key", "Count the references to a value.", runObjectRefCount, differs("The answer is always 1.")))),
@@ -195,7 +195,7 @@ func checkFlushOptions(args [][]byte) {
 // runFlushAll deletes all keys with one record in the log, so ASYNC and SYNC make no difference.
 func runFlushAll(tx Tx, args [][]byte) Reply {
 	checkFlushOptions(args)
-	if _, found := tx.Lookup(keyspace.EtcdState); found && levelOf(tx) >= keyspace.LevelEtcd {
+	if _, found := tx.Lookup(keyspace.EtcdState); found {
 		return flushEachScope(tx)
 	}
 	code, codeValues, few := fewCodeRecords(tx)
@@ -223,7 +223,7 @@ func runFlushAll(tx Tx, args [][]byte) Reply {
 func fewCodeRecords(tx Tx) (keys, values [][]byte, few bool) {
 	const mostRecords, mostBytes = 1000, 4 << 20
 	_, scripts := tx.Lookup(keyspace.ScriptQueue)
-	if _, libraries := tx.Lookup(keyspace.Libraries); !scripts && !libraries || !ruleOf(tx).Whole {
+	if _, libraries := tx.Lookup(keyspace.Libraries); !scripts && !libraries {
 		return nil, nil, true
 	}
 	prefix, size := []byte(keyspace.CodePrefix), 0

@@ -11,7 +11,7 @@ var changesRows = []*Spec{
 	row("changes", -1, Server, "readonly noscript blocking", []keyRange{{next: nextWatched}}, "generic", "7.4.0",
 		"[AFTER cursor] [BLOCK ms] [COUNT count] [NOVALUES] [DETAILS] [KEY key ...] [PREFIX prefix ...]",
 		"Return the changes of keys after a cursor, and the next cursor. Repeat KEY or PREFIX for each key or prefix.", nil,
-		NotInTransaction, level(keyspace.LevelRanges), in("read"), in("blocking"), differs("Redis lacks this command.")),
+		NotInTransaction, in("read"), in("blocking"), differs("Redis lacks this command.")),
 }
 
 // nextWatched implements keyRange.next for CHANGES.

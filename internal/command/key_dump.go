@@ -211,9 +211,6 @@ func unpack(tx Tx, key, payload []byte, onlyCheck bool) (save func(expireAt int6
 		value := unpackString(payload)
 		return func(expireAt int64) { must(tx.Put(key, value, expireAt)) }
 	}
-	if levelOf(tx) < keyspace.LevelCollections {
-		panic(lacksLevel(tx, "restore of a collection", keyspace.LevelCollections))
-	}
 	c := replaceCollection(tx, key, dumpedKinds[of])
 	if of == rdb.TypeStream {
 		s := &stream{tx: tx, key: key, items: c}
@@ -261,12 +258,7 @@ func unpackString(payload []byte) []byte {
 // unpackHash is unpack for a hash. It leaves out the fields that have expired.
 func unpackHash(c *collection, payload []byte) (save func(expireAt int64)) {
 	h, live := hashIn(c), 0
-	shift := sync.OnceValue(func() int64 {
-		if levelOf(c.tx) < keyspace.LevelFieldExpiry {
-			panic(lacksLevel(c.tx, "restore of fields that expire", keyspace.LevelFieldExpiry))
-		}
-		return h.Now() - toUnix(c.tx, h.Now())
-	})
+	shift := sync.OnceValue(func() int64 { return h.Now() - toUnix(c.tx, h.Now()) })
 	h.Fill(func(add func(name, value []byte, at int64)) {
 		readPayload(payload, rdb.Visitor{Field: func(name, value []byte, at int64) {
 			if at != 0 {

@@ -19,7 +19,7 @@ func payloadOf(value string) string {
 }
 
 func TestRefusedPayloadLeavesTheKeyAlone(t *testing.T) {
-	s := newLevelOne(t)
+	s := newRunner(t)
 	s.do("SET", "k", "old")
 	const noEntries, noTime = "\x0f\x00\x00\x00\x00", "\x00\x00\x00\x00\x00\x00\x00\x00"
 	// 120 KB that unpack to 10 MB.
@@ -56,7 +56,7 @@ func FuzzRestore(f *testing.F) {
 	f.Add("\x0f\x01\x10" + id + "\x1d\x1d\x00\x00\x00\x0a\x00\x01\x01\x00\x01\x01\x01\x81f\x02\x00\x01\x02\x01\x00\x01\x00\x01\x81a\x02\x04\x01\xff" +
 		"\x01\x05\x00\x01\x01g\x05\x00\x01" + id + time + "\x03\x01\x01c" + time + "\x01" + id)
 	f.Fuzz(func(t *testing.T, value string) {
-		s := newLevelOne(t)
+		s := newRunner(t)
 		if s.try("RESTORE", "a", 5000, payloadOf(value)).IsErr() {
 			return
 		}

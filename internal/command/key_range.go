@@ -14,12 +14,12 @@ import (
 
 var rangeRows = []*Spec{
 	row("range", -2, ReadAll, read, oneKey(reads|prefixed), "generic", "7.4.0", "prefix [AFTER key] [COUNT count] [NOVALUES] [SEPARATOR text]",
-		"List keys that begin with a prefix, in order, with their values and revisions.", runRange, Walks, level(keyspace.LevelRanges), differs("Redis lacks this command.")),
+		"List keys that begin with a prefix, in order, with their values and revisions.", runRange, Walks, differs("Redis lacks this command.")),
 	delPrefix,
 }
 
 var delPrefix = row("delprefix", -2, Write, write, oneKey(deletes|prefixed), "generic", "7.4.0", "prefix [LIMIT count]",
-	"Delete the keys that begin with a prefix.", runDelPrefix, Walks, level(keyspace.LevelRanges), in("dangerous"), differs("Redis lacks this command."))
+	"Delete the keys that begin with a prefix.", runDelPrefix, Walks, in("dangerous"), differs("Redis lacks this command."))
 
 // Step is what Walk does after it has passed a key. The zero value goes on to the next key.
 type Step struct {

@@ -7,8 +7,8 @@ package command
 //     all its keys. Nobody ever sees some of its keys without the others.
 //   - A timer, which expires no later than the deadline. Only the leader's sweep looks at it; see
 //     ExpireLease.
-//   - From feature level 3 on, the deadline that its last renewal has set. So a renewal only reads
-//     the lease itself, and need not wait for a long command that has given the lease a key.
+//   - The deadline that its last renewal has set, if any. So a renewal only reads the lease itself,
+//     and need not wait for a long command that has given the lease a key.
 //   - One member for each key, numbered without gaps, so that the keys can be found without an
 //     ordered index. The key's attributes point back to its member (lease_attributes.go).
 //
@@ -34,12 +34,12 @@ var leaseRows = []*Spec{
 		leaseRow("grant", 3, Write, grow, "milliseconds", "Create a lease, and return its id.", runLeaseGrant),
 		leaseRow("renew", 3, Write, writeFast, "id", "Reset the TTL of a lease.", runLeaseRenew),
 		leaseRow("revoke", 3, Write, write, "id", "Revoke a lease, and delete its keys atomically.", runLeaseRevoke),
-		row("lease|list", -3, ReadAll, read+" noscript", noKeys, "generic", "7.4.0", "count [after-id]", "List the leases that the user may examine, in the order of their ids.", runLeaseList, NeedsCaller, ownRecords, Walks, level(keyspace.LevelLeaseList), differs("Redis lacks this command.")),
+		row("lease|list", -3, ReadAll, read+" noscript", noKeys, "generic", "7.4.0", "count [after-id]", "List the leases that the user may examine, in the order of their ids.", runLeaseList, NeedsCaller, ownRecords, Walks, differs("Redis lacks this command.")),
 		leaseRow("info", -3, Read, read, "id [KEYS]", "Return the owner of a lease, its TTL and its keys.", runLeaseInfo))),
 }
 
 func leaseRow(name string, arity int, class Class, flags, syntax, summary string, run func(Tx, [][]byte) Reply) *Spec {
-	return row("lease|"+name, arity, class, flags+" noscript", noKeys, "generic", "7.4.0", syntax, summary, run, NeedsCaller, ownRecords, level(keyspace.LevelLeases), differs("Redis lacks this command."))
+	return row("lease|"+name, arity, class, flags+" noscript", noKeys, "generic", "7.4.0", syntax, summary, run, NeedsCaller, ownRecords, differs("Redis lacks this command."))
 }
 
 const (
@@ -152,9 +152,11 @@ func (l *lease) start(tx Tx) {
 }
 
 func (l *lease) renew(tx Tx) {
-	if l.ttl == 0 || !renewApart(tx, l.id[:], l.ttl) {
-		l.start(tx)
+	if l.ttl == 0 {
+		l.save(tx)
+		return
 	}
+	renewApart(tx, l.id[:], l.ttl)
 }
 
 // end removes the lease, and deletes or releases its keys. It returns their number.
@@ -208,7 +210,7 @@ func ExpireLease(tx Tx, timer []byte, grace time.Duration) (err error) {
 			l.end(tx)
 		}
 	}
-	if len(id) == etcdTimerBytes && levelOf(tx) >= keyspace.LevelEtcd {
+	if len(id) == etcdTimerBytes {
 		expireEtcdLease(tx, id, grace)
 	}
 	tx.Lookup(timer) // deletes a stray with this name

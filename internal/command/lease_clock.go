@@ -44,10 +44,7 @@ func TickLeaseClock(tx Tx, spares bool) (err error) { return TickSlowLeaseClock(
 // If the leader reports a LeaseRest, no further tick is needed for that many ms.
 func TickSlowLeaseClock(tx Tx, spares bool, commit time.Duration) (err error) {
 	defer recoverReply(&err)
-	t := leaseclock.Tick{Now: tx.Now(), Level: levelOf(tx), Spares: spares, Commit: commit.Milliseconds()}
-	if t.Level < keyspace.LevelLeaseClock {
-		return nil
-	}
+	t := leaseclock.Tick{Now: tx.Now(), Spares: spares, Commit: commit.Milliseconds()}
 	if leases := tx.Env().Leases; leases != nil {
 		t.Rest = leases.LeaseRest()
 	}
@@ -68,18 +65,13 @@ func startTimer(tx Tx, id []byte, ttl int64) (deadline int64) {
 	return leaseNow(tx) + tx.Latest() - tx.Now() + ttl
 }
 
-// renewApart is startTimer for a renewal, and keeps the deadline in a record of its own. Below
-// feature level 3, it does nothing and returns false.
-func renewApart(tx Tx, id []byte, ttl int64) bool {
-	if levelOf(tx) < keyspace.LevelRenewalRecords {
-		return false
-	}
+// renewApart is startTimer for a renewal, and keeps the deadline in a record of its own.
+func renewApart(tx Tx, id []byte, ttl int64) {
 	// On full disks the clock stands still, so one write serves for all renewals until there is room.
 	if c, _ := readLeaseClock(tx); c.Outage(tx.Now()) && renewedUntil(tx, id) >= c.At(tx.Now())+tx.Latest()-tx.Now()+ttl {
-		return true
+		return
 	}
 	must(tx.Put(keyspace.Deadline(id), binary.AppendVarint(nil, startTimer(tx, id, ttl)), 0))
-	return true
 }
 
 // renewedUntil returns the deadline that renewApart has set, or 0. It uses GetAll, so that a long

@@ -13,7 +13,7 @@ import (
 
 // TestCommandBeyondALimitHasNoEffect has the figures of docs/reference/limits.md.
 func TestCommandBeyondALimitHasNoEffect(t *testing.T) {
-	s := newLevelOne(t)
+	s := newRunner(t)
 	text := func(n int) string { return strings.Repeat("x", n) }
 	repeat := func(n int, args ...any) []any { return slices.Repeat(args, n) }
 	numbers := []any{"SADD", "set"}
@@ -67,7 +67,7 @@ func TestCommandBeyondALimitHasNoEffect(t *testing.T) {
 	s.wantRefused("1000000 leases, which is the limit", func() command.Reply { return s.try("LEASE", "GRANT", 1000) })
 }
 
-func (s levelOne) wantRefused(want string, run func() command.Reply) {
+func (s runner) wantRefused(want string, run func() command.Reply) {
 	s.t.Helper()
 	before := s.mem.Len()
 	if reply := run(); !reply.IsErr() || !strings.Contains(reply.Text(), want) || s.mem.Len() != before {
@@ -77,7 +77,7 @@ func (s levelOne) wantRefused(want string, run func() command.Reply) {
 
 // A union takes one range of hashes at a time.
 func TestLargeUnionHasEachMemberOnce(t *testing.T) {
-	s := newLevelOne(t)
+	s := newRunner(t)
 	const n = 20_000
 	set, sorted := []any{"SADD", "set"}, []any{"ZADD", "sorted"}
 	for i := range n {
@@ -96,7 +96,7 @@ func TestLargeUnionHasEachMemberOnce(t *testing.T) {
 }
 
 func TestRestoreOfAnExpiredCollectionLeavesNothing(t *testing.T) {
-	s := newLevelOne(t)
+	s := newRunner(t)
 	s.do("SADD", "set", strings.Repeat("a", 2000), strings.Repeat("b", 2000))
 	payload, before := string(s.do("DUMP", "set").Bytes()), s.mem.Len()
 	if s.do("RESTORE", "copy", 1, payload, "ABSTTL"); s.mem.Len() != before {

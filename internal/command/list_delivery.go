@@ -178,7 +178,7 @@ func forgetListExpiry(tx Tx, list []byte, meta Meta) {
 
 // deliveryCommand is not in the table, so only nodes can send it.
 var deliveryCommand = &Spec{
-	Name: delivery.Command, Arity: 4, Class: Write, Level: keyspace.LevelDeliveries,
+	Name: delivery.Command, Arity: 4, Class: Write,
 	traits: ownRecords | takenWhenFull, Run: runDelivery,
 }
 
@@ -230,9 +230,6 @@ func deleteRecords(tx Tx, id delivery.ID) {
 // flushDeliveries deletes the records of the databases that are flushed, so that no flushed key
 // returns (I19). It reports whether other databases have records.
 func flushDeliveries(tx Tx, flushed func(db int) bool) (others bool) {
-	if levelOf(tx) < keyspace.LevelDeliveries {
-		return false
-	}
 	var keys [][]byte
 	notes := []byte(keyspace.QueueNotes)
 	add := func(key []byte, _ Meta) {

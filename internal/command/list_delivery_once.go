@@ -36,7 +36,7 @@ func (c *Call) renewFetched(tx Tx) {
 }
 
 // takeFromReceipt empties the receipt of a job that is about to return. It returns false if the slot
-// has gone on: then the client has confirmed the job through a node of release 0.10.
+// has gone on: then the client has the job.
 func takeFromReceipt(tx Tx, id delivery.ID) (returns bool) {
 	ticket := receipt.Ticket{Key: id.ReceiptKey()}
 	if _, found := tx.Lookup(ticket.Key); !found {
@@ -54,8 +54,7 @@ func takeFromReceipt(tx Tx, id delivery.ID) (returns bool) {
 	return true
 }
 
-// nameWithPop returns the name under which a pop with a ticket is forwarded. A leader of release
-// 0.10 ignores what follows the space, and keeps only the receipt.
+// nameWithPop returns the name under which a pop with a ticket is forwarded.
 func nameWithPop(name []byte, pop *delivery.Pop) []byte {
 	return hex.AppendEncode(append(bytes.Clone(name), ' ', popTag), pop.Append(nil))
 }

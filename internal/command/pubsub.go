@@ -6,7 +6,6 @@ package command
 import (
 	"strings"
 
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/note"
 )
 
@@ -16,14 +15,14 @@ const (
 )
 
 var pubsubRows = []*Spec{
-	row("publish", 3, Write, publishing, noKeys, "pubsub", "2.0.0", "channel message", "Send a message to the subscribers of a channel, on all nodes.", publishAs(note.Message), level(keyspace.LevelPubSub), differs("The message goes through the log, like a write.")),
-	row("spublish", 3, Write, publishing, noKeys, "pubsub", "7.0.0", "shardchannel message", "Send a message to the subscribers of a shard channel, on all nodes.", publishAs(note.ShardMessage), level(keyspace.LevelPubSub), routedUpTo(1), differs("The message goes through the log, like a write.")),
+	row("publish", 3, Write, publishing, noKeys, "pubsub", "2.0.0", "channel message", "Send a message to the subscribers of a channel, on all nodes.", publishAs(note.Message), differs("The message goes through the log, like a write.")),
+	row("spublish", 3, Write, publishing, noKeys, "pubsub", "7.0.0", "shardchannel message", "Send a message to the subscribers of a shard channel, on all nodes.", publishAs(note.ShardMessage), routedUpTo(1), differs("The message goes through the log, like a write.")),
 	row("subscribe", -2, Connection, subscribing, noKeys, "pubsub", "2.0.0", "channel [channel ...]", "Listen to channels.", nil, WhileSubscribed, differs("On +switch-master the node announces a new leader.")),
 	row("unsubscribe", -1, Connection, subscribing, noKeys, "pubsub", "2.0.0", "[channel [channel ...]]", "Stop listening to channels.", nil, WhileSubscribed),
 	row("psubscribe", -2, Connection, subscribing, noKeys, "pubsub", "2.0.0", "pattern [pattern ...]", "Listen to the channels that match a pattern.", nil, WhileSubscribed),
 	row("punsubscribe", -1, Connection, subscribing, noKeys, "pubsub", "2.0.0", "[pattern [pattern ...]]", "Stop listening to patterns.", nil, WhileSubscribed),
-	row("ssubscribe", -2, Connection, subscribing, noKeys, "pubsub", "7.0.0", "shardchannel [shardchannel ...]", "Listen to shard channels.", nil, WhileSubscribed, level(keyspace.LevelPubSub), routedUpTo(-1)),
-	row("sunsubscribe", -1, Connection, subscribing, noKeys, "pubsub", "7.0.0", "[shardchannel [shardchannel ...]]", "Stop listening to shard channels.", nil, WhileSubscribed, level(keyspace.LevelPubSub), routedUpTo(-1)),
+	row("ssubscribe", -2, Connection, subscribing, noKeys, "pubsub", "7.0.0", "shardchannel [shardchannel ...]", "Listen to shard channels.", nil, WhileSubscribed, routedUpTo(-1)),
+	row("sunsubscribe", -1, Connection, subscribing, noKeys, "pubsub", "7.0.0", "[shardchannel [shardchannel ...]]", "Stop listening to shard channels.", nil, WhileSubscribed, routedUpTo(-1)),
 	explained(container(row("pubsub", -2, Connection, "", noKeys, "pubsub", "2.8.0", "subcommand [argument ...]", "Describe the subscriptions of all nodes.", nil),
 		row("pubsub|channels", -2, Connection, asking, noKeys, "pubsub", "2.8.0", "[pattern]", "List the channels that have subscribers.", nil),
 		row("pubsub|numpat", 2, Connection, asking, noKeys, "pubsub", "2.8.0", "", "Count the patterns that have subscribers.", nil),

@@ -22,7 +22,7 @@ const (
 	formPairs         // Strings: an array of two-element arrays
 	formScores        // Strings: like formPairs, and each second element is a double
 	formNamed         // an Array of two-element arrays: a map
-	formDecimals      // a Double, in both protocols: 17 places after the point; needs feature level 2
+	formDecimals      // a Double, in both protocols: 17 places after the point
 )
 
 // formShift is where the form begins in the byte that has a reply's kind.

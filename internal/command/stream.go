@@ -8,20 +8,18 @@ import (
 	"bytes"
 	"math"
 	"slices"
-
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 const trimsRoughly = differs("With ~, it removes entries in steps of 100, or fewer if they are long; the remaining length may differ from that in Redis.")
 
 var streamRows = slices.Concat(streamReadRows, streamGroupRows, streamInfoRows, streamDeleteRows, []*Spec{
-	row("xadd", -5, Write, growFast, oneKey(updates|creates), "stream", "5.0.0", "key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [MAXLEN|MINID [=|~] threshold [LIMIT count]] *|id field value [field value ...]", "Append an entry to a stream.", runXAdd, level(keyspace.LevelCollections), trimsRoughly),
-	row("xtrim", -4, Write, write, oneKey(flagRW|flagDelete), "stream", "5.0.0", "key MAXLEN|MINID [=|~] threshold [LIMIT count] [KEEPREF|DELREF|ACKED]", "Remove the oldest entries of a stream.", runXTrim, level(keyspace.LevelCollections), trimsRoughly),
-	row("xdel", -3, Write, writeFast, oneKey(flagRW|flagDelete), "stream", "5.0.0", "key id [id ...]", "Remove entries from a stream.", runXDel, level(keyspace.LevelCollections)),
-	row("xsetid", -3, Write, growFast, oneKey(updates), "stream", "5.0.0", "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]", "Set the last id and the counters of a stream.", runXSetID, level(keyspace.LevelCollections)),
-	row("xlen", 2, Read, readFast, oneKey(looks), "stream", "5.0.0", "key", "Count the entries of a stream.", runXLen, level(keyspace.LevelCollections)),
-	row("xrange", -4, Read, read, oneKey(reads), "stream", "5.0.0", "key start end [COUNT count]", "Return the entries of a stream between two ids.", runXRange, level(keyspace.LevelCollections)),
-	row("xrevrange", -4, Read, read, oneKey(reads), "stream", "5.0.0", "key end start [COUNT count]", "Return the entries of a stream between two ids, the newest first.", runXRevRange, level(keyspace.LevelCollections)),
+	row("xadd", -5, Write, growFast, oneKey(updates|creates), "stream", "5.0.0", "key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [MAXLEN|MINID [=|~] threshold [LIMIT count]] *|id field value [field value ...]", "Append an entry to a stream.", runXAdd, trimsRoughly),
+	row("xtrim", -4, Write, write, oneKey(flagRW|flagDelete), "stream", "5.0.0", "key MAXLEN|MINID [=|~] threshold [LIMIT count] [KEEPREF|DELREF|ACKED]", "Remove the oldest entries of a stream.", runXTrim, trimsRoughly),
+	row("xdel", -3, Write, writeFast, oneKey(flagRW|flagDelete), "stream", "5.0.0", "key id [id ...]", "Remove entries from a stream.", runXDel),
+	row("xsetid", -3, Write, growFast, oneKey(updates), "stream", "5.0.0", "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]", "Set the last id and the counters of a stream.", runXSetID),
+	row("xlen", 2, Read, readFast, oneKey(looks), "stream", "5.0.0", "key", "Count the entries of a stream.", runXLen),
+	row("xrange", -4, Read, read, oneKey(reads), "stream", "5.0.0", "key start end [COUNT count]", "Return the entries of a stream between two ids.", runXRange),
+	row("xrevrange", -4, Read, read, oneKey(reads), "stream", "5.0.0", "key end start [COUNT count]", "Return the entries of a stream between two ids, the newest first.", runXRevRange),
 })
 
 // xaddOptions are the options of XADD. XTRIM has those for trimming.

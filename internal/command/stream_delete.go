@@ -5,15 +5,13 @@ package command
 
 import (
 	"slices"
-
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 const deletionSyntax = " [KEEPREF|DELREF|ACKED] IDS numids id [id ...]"
 
 var streamDeleteRows = []*Spec{
-	row("xdelex", -5, Write, writeFast, oneKey(removes), "stream", "8.2.0", "key"+deletionSyntax, "Remove entries from a stream, and perhaps from its groups.", runXDelEx, level(keyspace.LevelRedis8)),
-	row("xackdel", -6, Write, writeFast, oneKey(updates|flagDelete), "stream", "8.2.0", "key group"+deletionSyntax, "Acknowledge pending entries of a group, and remove them from the stream.", runXAckDel, level(keyspace.LevelRedis8), watchSeesGroups),
+	row("xdelex", -5, Write, writeFast, oneKey(removes), "stream", "8.2.0", "key"+deletionSyntax, "Remove entries from a stream, and perhaps from its groups.", runXDelEx),
+	row("xackdel", -6, Write, writeFast, oneKey(updates|flagDelete), "stream", "8.2.0", "key group"+deletionSyntax, "Acknowledge pending entries of a group, and remove them from the stream.", runXAckDel, watchSeesGroups),
 }
 
 // references says how a deletion treats the groups that still need an entry.

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"math"
 	"strconv"
-
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 const (
@@ -17,15 +15,15 @@ const (
 
 var streamGroupRows = []*Spec{
 	explained(container(row("xgroup", -2, Connection, "", noKeys, "stream", "5.0.0", "subcommand [argument ...]", "Manage the consumer groups of a stream.", nil),
-		row("xgroup|create", -5, Write, grow, subKey(appends), "stream", "5.0.0", "key group id|$ [MKSTREAM] [ENTRIESREAD entries-read]", "Create a consumer group.", runXGroupCreate, level(keyspace.LevelCollections), differs("The name of a group has at most 1,024 bytes.")),
-		row("xgroup|createconsumer", 5, Write, grow, subKey(flagRW|flagInsert), "stream", "6.2.0", "key group consumer", "Add a consumer to a group.", runXGroupCreateConsumer, level(keyspace.LevelCollections), differs("The name of a consumer has at most 1,024 bytes.")),
-		row("xgroup|delconsumer", 5, Write, write, subKey(flagRW|flagDelete), "stream", "5.0.0", "key group consumer", "Remove a consumer and its pending entries from a group.", runXGroupDelConsumer, level(keyspace.LevelCollections), watchSeesGroups),
-		row("xgroup|destroy", 4, Write, write, subKey(flagRW|flagDelete), "stream", "5.0.0", "key group", "Remove a consumer group.", runXGroupDestroy, level(keyspace.LevelCollections), watchSeesGroups),
-		row("xgroup|setid", -5, Write, write, subKey(updates), "stream", "5.0.0", "key group id|$ [ENTRIESREAD entries-read]", "Set the id after which a group delivers entries.", runXGroupSetID, level(keyspace.LevelCollections), watchSeesGroups))),
-	row("xack", -4, Write, writeFast, oneKey(updates), "stream", "5.0.0", "key group id [id ...]", "Acknowledge pending entries of a group.", runXAck, level(keyspace.LevelCollections), watchSeesGroups),
-	row("xpending", -3, Read, read, oneKey(reads), "stream", "5.0.0", "key group [[IDLE min-idle-time] start end count [consumer]]", "Count or list the entries that a group has delivered and nobody has acknowledged.", runXPending, level(keyspace.LevelCollections)),
-	row("xclaim", -6, Write, writeFast, oneKey(changes), "stream", "5.0.0", "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]", "Give pending entries to another consumer.", runXClaim, level(keyspace.LevelCollections), claimsQuietly),
-	row("xautoclaim", -6, Write, writeFast, oneKey(takes), "stream", "6.2.0", "key group consumer min-idle-time start [COUNT count] [JUSTID]", "Find entries that have been pending for long, and give them to a consumer.", runXAutoClaim, level(keyspace.LevelCollections), claimsQuietly),
+		row("xgroup|create", -5, Write, grow, subKey(appends), "stream", "5.0.0", "key group id|$ [MKSTREAM] [ENTRIESREAD entries-read]", "Create a consumer group.", runXGroupCreate, differs("The name of a group has at most 1,024 bytes.")),
+		row("xgroup|createconsumer", 5, Write, grow, subKey(flagRW|flagInsert), "stream", "6.2.0", "key group consumer", "Add a consumer to a group.", runXGroupCreateConsumer, differs("The name of a consumer has at most 1,024 bytes.")),
+		row("xgroup|delconsumer", 5, Write, write, subKey(flagRW|flagDelete), "stream", "5.0.0", "key group consumer", "Remove a consumer and its pending entries from a group.", runXGroupDelConsumer, watchSeesGroups),
+		row("xgroup|destroy", 4, Write, write, subKey(flagRW|flagDelete), "stream", "5.0.0", "key group", "Remove a consumer group.", runXGroupDestroy, watchSeesGroups),
+		row("xgroup|setid", -5, Write, write, subKey(updates), "stream", "5.0.0", "key group id|$ [ENTRIESREAD entries-read]", "Set the id after which a group delivers entries.", runXGroupSetID, watchSeesGroups))),
+	row("xack", -4, Write, writeFast, oneKey(updates), "stream", "5.0.0", "key group id [id ...]", "Acknowledge pending entries of a group.", runXAck, watchSeesGroups),
+	row("xpending", -3, Read, read, oneKey(reads), "stream", "5.0.0", "key group [[IDLE min-idle-time] start end count [consumer]]", "Count or list the entries that a group has delivered and nobody has acknowledged.", runXPending),
+	row("xclaim", -6, Write, writeFast, oneKey(changes), "stream", "5.0.0", "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]", "Give pending entries to another consumer.", runXClaim, claimsQuietly),
+	row("xautoclaim", -6, Write, writeFast, oneKey(takes), "stream", "6.2.0", "key group consumer min-idle-time start [COUNT count] [JUSTID]", "Find entries that have been pending for long, and give them to a consumer.", runXAutoClaim, claimsQuietly),
 }
 
 var errGroupNeedsKey = Err("ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically.")

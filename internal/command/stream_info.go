@@ -5,15 +5,13 @@ package command
 import (
 	"iter"
 	"math"
-
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 var streamInfoRows = []*Spec{
 	explained(container(row("xinfo", -2, Connection, "", noKeys, "stream", "5.0.0", "subcommand [argument ...]", "Describe a stream, its groups or their consumers.", nil),
-		row("xinfo|consumers", 4, Read, read, subKey(reads), "stream", "5.0.0", "key group", "List the consumers of a group.", runXInfoConsumers, level(keyspace.LevelCollections), differs("idle may be up to 5 s too long for a consumer whose calls have found nothing.")),
-		row("xinfo|groups", 3, Read, read, subKey(reads), "stream", "5.0.0", "key", "List the groups of a stream.", runXInfoGroups, level(keyspace.LevelCollections)),
-		row("xinfo|stream", -3, Read, read, subKey(reads), "stream", "5.0.0", "key [FULL [COUNT count]]", "Describe a stream.", runXInfoStream, level(keyspace.LevelCollections), differs("radix-tree-keys and radix-tree-nodes are estimates of what Redis would have.")))),
+		row("xinfo|consumers", 4, Read, read, subKey(reads), "stream", "5.0.0", "key group", "List the consumers of a group.", runXInfoConsumers, differs("idle may be up to 5 s too long for a consumer whose calls have found nothing.")),
+		row("xinfo|groups", 3, Read, read, subKey(reads), "stream", "5.0.0", "key", "List the groups of a stream.", runXInfoGroups),
+		row("xinfo|stream", -3, Read, read, subKey(reads), "stream", "5.0.0", "key [FULL [COUNT count]]", "Describe a stream.", runXInfoStream, differs("radix-tree-keys and radix-tree-nodes are estimates of what Redis would have.")))),
 }
 
 // unknownCount stands for a group's entries-read if nobody can tell it.

@@ -12,9 +12,9 @@ import (
 )
 
 var streamReadRows = []*Spec{
-	row("xread", -4, Read, "readonly blocking", halfAfter("STREAMS", map[string]int{"COUNT": 1, "BLOCK": 1}, reads), "stream", "5.0.0", "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]", "Return the entries after an id from each stream, or wait for one. The id + returns the last entry.", runXRead, level(keyspace.LevelCollections),
+	row("xread", -4, Read, "readonly blocking", halfAfter("STREAMS", map[string]int{"COUNT": 1, "BLOCK": 1}, reads), "stream", "5.0.0", "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]", "Return the entries after an id from each stream, or wait for one. The id + returns the last entry.", runXRead,
 		blocks{timeout: xreadTimeout, pin: pinLastIDs, only: keyspace.Stream, ignore: ignoreStream}),
-	row("xreadgroup", -7, Write, "write blocking", halfAfter("STREAMS", map[string]int{"GROUP": 2, "COUNT": 1, "BLOCK": 1}, changes), "stream", "5.0.0", "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]", "Deliver new entries to a consumer of a group, or wait for one; or return its pending entries.", runXReadGroup, level(keyspace.LevelCollections),
+	row("xreadgroup", -7, Write, "write blocking", halfAfter("STREAMS", map[string]int{"GROUP": 2, "COUNT": 1, "BLOCK": 1}, changes), "stream", "5.0.0", "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]", "Deliver new entries to a consumer of a group, or wait for one; or return its pending entries.", runXReadGroup,
 		blocks{timeout: xreadTimeout, ready: groupReady, queue: func(args [][]byte) []byte { return parseStreamRead(args).group }},
 		differs("The user needs the right to write the keys. Once the reply has 4 MiB, each further stream gives only one new entry. "+string(watchSeesGroups))),
 }

@@ -15,17 +15,16 @@ import (
 	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
-// levelOne runs commands on a data set that has feature level 1.
-type levelOne struct{ *script }
+// runner runs commands on a data set, and keeps no effects.
+type runner struct{ *script }
 
-func newLevelOne(t *testing.T) levelOne {
+func newRunner(t *testing.T) runner {
 	s := newScript(t)
 	s.mem.KeepEffects = false
-	s.replay([]byte("level 1"))
-	return levelOne{s}
+	return runner{s}
 }
 
-func (s levelOne) try(args ...any) command.Reply {
+func (s runner) try(args ...any) command.Reply {
 	var words [][]byte
 	for _, arg := range args {
 		words = append(words, fmt.Append(nil, arg))
@@ -33,7 +32,7 @@ func (s levelOne) try(args ...any) command.Reply {
 	return s.run(words)
 }
 
-func (s levelOne) do(args ...any) command.Reply {
+func (s runner) do(args ...any) command.Reply {
 	s.t.Helper()
 	reply := s.try(args...)
 	if reply.IsErr() {
@@ -53,7 +52,7 @@ func firstPart(id command.Reply) int {
 // is the true number of entries ahead. It also follows the pending entries through large trees.
 func TestGroupsAgreeWithAModel(t *testing.T) {
 	seed := seedtest.New(t)
-	r, s := rand.New(rand.NewPCG(seed, 0)), newLevelOne(t)
+	r, s := rand.New(rand.NewPCG(seed, 0)), newRunner(t)
 	s.do("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM")
 	s.do("XGROUP", "CREATE", "s", "other", 0)
 	var entries []int
@@ -125,7 +124,7 @@ func TestGroupsAgreeWithAModel(t *testing.T) {
 
 func TestRoughTrimmingKeepsAtMostAPackTooMany(t *testing.T) {
 	for size, spare := range map[int]int64{1: 99, 1000: 3, 10_000: 0} {
-		s := newLevelOne(t)
+		s := newRunner(t)
 		var longest int64
 		for i := range int64(400) {
 			s.do("XADD", "s", "MAXLEN", "~", 50, "*", "f", strings.Repeat("v", size))
@@ -141,7 +140,7 @@ func TestRoughTrimmingKeepsAtMostAPackTooMany(t *testing.T) {
 }
 
 func TestLongBacklogIsDeliveredInParts(t *testing.T) {
-	s := newLevelOne(t)
+	s := newRunner(t)
 	s.do("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM")
 	for range 6 {
 		s.do("XADD", "s", "*", "f", strings.Repeat("v", 1<<20))
@@ -154,7 +153,7 @@ func TestLongBacklogIsDeliveredInParts(t *testing.T) {
 }
 
 func TestTooLongAReplyDeliversNothing(t *testing.T) {
-	s, value := newLevelOne(t), strings.Repeat("v", 7<<20)
+	s, value := newRunner(t), strings.Repeat("v", 7<<20)
 	args := []any{"XREADGROUP", "GROUP", "g", "c", "STREAMS"}
 	for key := range 10 {
 		s.do("XGROUP", "CREATE", key, "g", 0, "MKSTREAM")
@@ -170,7 +169,7 @@ func TestTooLongAReplyDeliversNothing(t *testing.T) {
 }
 
 func TestLongNamesOfGroupsAndConsumersAreRefused(t *testing.T) {
-	s, name := newLevelOne(t), strings.Repeat("n", 1024)
+	s, name := newRunner(t), strings.Repeat("n", 1024)
 	s.do("XGROUP", "CREATE", "s", name, 0, "MKSTREAM")
 	s.do("XREADGROUP", "GROUP", name, name, "STREAMS", "s", ">")
 	for _, args := range [][]any{
@@ -212,8 +211,7 @@ func (m *meter) Delete(key []byte) error {
 
 // TestLongStreamCostsLittleAndDrainsOnAFullDisk uses a stream of about 5,000 nodes.
 func TestLongStreamCostsLittleAndDrainsOnAFullDisk(t *testing.T) {
-	s := newLevelOne(t)
-	_ = s.mem.Put(keyspace.Level, []byte("5"), 0) // it fails only for a long value
+	s := newRunner(t)
 	for i := 1; i <= 20_000; i++ {
 		s.do("XADD", "s", i, "f", strings.Repeat("v", 100))
 	}
@@ -255,7 +253,7 @@ func TestLongStreamCostsLittleAndDrainsOnAFullDisk(t *testing.T) {
 func TestAcknowledgedTrimmingAgreesWithAModel(t *testing.T) {
 	const entries = 400
 	for seed := range uint64(20) {
-		s, r := newLevelOne(t), rand.New(rand.NewPCG(seed, 1))
+		s, r := newRunner(t), rand.New(rand.NewPCG(seed, 1))
 		for id := 1; id <= entries; id++ {
 			s.do("XADD", "s", id, "f", "v")
 		}
@@ -294,7 +292,7 @@ func TestAcknowledgedTrimmingAgreesWithAModel(t *testing.T) {
 // Each search in the tree allocates, so allocations stand for time.
 func TestStuckConsumerCostsProducersNoSearchForEachJob(t *testing.T) {
 	const stuck = 3000
-	s := newLevelOne(t)
+	s := newRunner(t)
 	for id := range stuck {
 		s.do("XADD", "s", 1+id, "f", "v")
 	}

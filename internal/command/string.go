@@ -32,7 +32,7 @@ var stringRows = []*Spec{
 	row("setrange", 4, Write, grow, oneKeyBy(setRangeAccess), "string", "2.2.0", "key offset value", "Overwrite a part of a value.", runSetRange, reach{setRangeReach, errTooLong}, logsWholeValue),
 	row("mget", -2, Read, readFast, allKeys(reads), "string", "1.0.0", "key [key ...]", "Read the values of several keys.", runMGet, ReturnsValues, differs("The values must fit the limit for a reply.")),
 	row("mset", -3, Write, grow, pairs(overwrites), "string", "1.0.1", "key value [key value ...]", "Write several keys at once.", runMSet),
-	row("msetex", -4, Write, grow, countedPairs(1, overwrites), "string", "8.4.0", "numkeys key value [key value ...] [NX|XX] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]", "Write several keys at once, with one expiry.", runMSetEx, level(keyspace.LevelRedis8)),
+	row("msetex", -4, Write, grow, countedPairs(1, overwrites), "string", "8.4.0", "numkeys key value [key value ...] [NX|XX] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]", "Write several keys at once, with one expiry.", runMSetEx),
 	row("msetnx", -3, Write, grow, pairs(inserts), "string", "1.0.1", "key value [key value ...]", "Write several keys at once if none of them exists.", runMSetNX),
 }
 

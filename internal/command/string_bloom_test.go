@@ -5,11 +5,10 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/internal/command"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 func TestOnlyABitmapMayBeLongerThanAValue(t *testing.T) {
-	s := newScale(t, keyspace.LevelPieces)
+	s := newScale(t)
 	s.MaxValueBytes = command.DefaultMaxValueBytes
 	for _, step := range [][2]string{
 		{"SETBIT seen 536870911 1", "(integer) 0"},

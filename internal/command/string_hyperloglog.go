@@ -7,15 +7,14 @@ import (
 	"errors"
 
 	"github.com/raftcask/raftcask/internal/command/internal/hll"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 const sketchesLimited = differs("The values are limited to 64 MiB in total.")
 
 var hyperLogLogRows = []*Spec{
-	row("pfadd", -2, Write, growFast, oneKey(appends|logged), "hyperloglog", "2.8.9", "key [element [element ...]]", "Add elements to a HyperLogLog.", runPFAdd, level(keyspace.LevelHyperLogLogs), differs("Each change writes the whole value, at most 12 KiB, to the log.")),
-	row("pfcount", -2, Read, read, allKeys(reads), "hyperloglog", "2.8.9", "key [key ...]", "Estimate the number of different elements in HyperLogLogs.", runPFCount, level(keyspace.LevelHyperLogLogs), "It never writes the count into the value. "+sketchesLimited),
-	row("pfmerge", -2, Write, grow, storesKeys(appends|flagAccess|logged), "hyperloglog", "2.8.9", "destkey [sourcekey [sourcekey ...]]", "Add the elements of HyperLogLogs to another one.", runPFMerge, level(keyspace.LevelHyperLogLogs), sketchesLimited),
+	row("pfadd", -2, Write, growFast, oneKey(appends|logged), "hyperloglog", "2.8.9", "key [element [element ...]]", "Add elements to a HyperLogLog.", runPFAdd, differs("Each change writes the whole value, at most 12 KiB, to the log.")),
+	row("pfcount", -2, Read, read, allKeys(reads), "hyperloglog", "2.8.9", "key [key ...]", "Estimate the number of different elements in HyperLogLogs.", runPFCount, "It never writes the count into the value. "+sketchesLimited),
+	row("pfmerge", -2, Write, grow, storesKeys(appends|flagAccess|logged), "hyperloglog", "2.8.9", "destkey [sourcekey [sourcekey ...]]", "Add the elements of HyperLogLogs to another one.", runPFMerge, sketchesLimited),
 }
 
 // mergeSketch adds a value to s, or ends the command.

@@ -89,7 +89,7 @@ func (s *openedString) read(from, to int64) []byte {
 
 // prepareBits is called before bits are written, up to the given length. It cuts a long string.
 func (s *openedString) prepareBits(length int64) {
-	if s.pieces != nil || max(s.length, length) < int64(threshold.Bytes(cutAtBytes)) || levelOf(s.tx) < keyspace.LevelPieces {
+	if s.pieces != nil || max(s.length, length) < int64(threshold.Bytes(cutAtBytes)) {
 		return
 	}
 	s.nodes = newCollection(s.tx, s.key, keyspace.String, nil)
@@ -130,7 +130,7 @@ func (s *openedString) save(event string, reply Reply) Reply {
 
 // putBitmap replaces a key by a bitmap. It keeps one in pieces that may be too long for a value.
 func putBitmap(tx Tx, key, value []byte, reply Reply) Reply {
-	if len(value) <= DefaultMaxValueBytes || levelOf(tx) < keyspace.LevelPieces {
+	if len(value) <= DefaultMaxValueBytes {
 		return putString(tx, "set", key, value, 0, reply)
 	}
 	must(checkLength(tx, int(limitedLength(int64(len(value))))))

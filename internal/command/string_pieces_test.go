@@ -21,13 +21,7 @@ type scale struct {
 	grows bool
 }
 
-func newScale(t *testing.T, level int) *scale {
-	s := &scale{observed: newObserved(t)}
-	if err := s.Put(keyspace.Level, keyspace.FormatLevel(level), 0); err != nil {
-		t.Fatal(err)
-	}
-	return s
-}
+func newScale(t *testing.T) *scale { return &scale{observed: newObserved(t)} }
 
 func (s *scale) NoteGrowth() { s.grows = true }
 
@@ -67,11 +61,18 @@ func (s *scale) inPieces(key string) bool {
 	return meta.Kind == keyspace.Pieces
 }
 
-// TestStringInPiecesAnswersAsOneRecordDoes sends the same commands to a store below feature level 5,
-// which cuts nothing.
+// join makes one record of a string in pieces.
+func (s *scale) join(key string) {
+	if s.inPieces(key) {
+		s.weigh("SET", key, string(s.weigh("GET", key).Bytes()), "KEEPTTL")
+	}
+}
+
+// TestStringInPiecesAnswersAsOneRecordDoes sends the same commands to a store in which each string
+// is one record before each command.
 func TestStringInPiecesAnswersAsOneRecordDoes(t *testing.T) {
 	seed := seedtest.New(t)
-	rng, whole, cut := rand.New(rand.NewPCG(seed, 0)), newScale(t, 4), newScale(t, 5)
+	rng, whole, cut := rand.New(rand.NewPCG(seed, 0)), newScale(t), newScale(t)
 	whole.MaxValueBytes, cut.MaxValueBytes = 100_000, 100_000
 	now := whole.Clock()
 	whole.Clock, cut.Clock = func() time.Time { return now }, func() time.Time { return now }
@@ -118,9 +119,9 @@ func TestStringInPiecesAnswersAsOneRecordDoes(t *testing.T) {
 		if !slices.Equal(flat(got), flat(want)) || !slices.Equal(cut.events, whole.events) {
 			t.Fatalf("seed %d: %.30q: got %.100v %v, want %.100v %v", seed, args, got, cut.events, want, whole.events)
 		}
-		if whole.inPieces(args[1]) {
-			t.Fatalf("seed %d: %.30q has cut a string below its feature level", seed, args)
-		}
+		whole.join("a")
+		whole.join("b")
+		whole.join("c")
 	}
 	if problems := cut.Audit(); problems != nil || met < 300 {
 		t.Errorf("seed %d: %d commands have met pieces; %v", seed, met, problems)
@@ -137,7 +138,7 @@ func flat(r command.Reply) []string {
 }
 
 func TestBitCostsAPieceAndNotTheBitmap(t *testing.T) {
-	s := newScale(t, 5)
+	s := newScale(t)
 	s.weigh("SET", "b", strings.Repeat("\x55", 2_500_000))
 	for _, line := range []string{"APPEND b x", "SETRANGE b 9 x", "EXPIRE b 900", "GETBIT b 9", "BITFIELD b GET u8 0"} {
 		s.weigh(strings.Fields(line)...)

@@ -1,9 +1,5 @@
 package command
 
-import (
-	"github.com/raftcask/raftcask/internal/data/keyspace"
-)
-
 const ownClients = differs("Without ID or --redis-mode single, it covers the connections of one node.")
 
 // connectionRows are the commands that the client connection answers. Their code needs the state of
@@ -32,7 +28,7 @@ var connectionRows = []*Spec{
 		row("client|reply", 3, Connection, "loading stale", noKeys, "connection", "3.2.0", "(ON|OFF|SKIP)", "Switch the replies to this connection on or off. SKIP: no reply to the next command.", nil),
 		row("client|setinfo", 4, Connection, "loading stale", noKeys, "connection", "7.2.0", "(LIB-NAME|LIB-VER) value", "Tell the name or version of the client library.", nil),
 		row("client|setname", 3, Connection, "loading stale", noKeys, "connection", "2.6.9", "name", "Give this connection a name.", nil),
-		row("client|tracking", -3, Connection, "noscript loading stale", noKeys, "connection", "6.0.0", "(ON|OFF) [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]", "Tell this client when keys that it has read change, or with BCAST, keys with a prefix.", nil, level(keyspace.LevelPubSub), differs("REDIRECT must name a connection to the same node. For BCAST, the user must be allowed to read all keys with each prefix.")),
+		row("client|tracking", -3, Connection, "noscript loading stale", noKeys, "connection", "6.0.0", "(ON|OFF) [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]", "Tell this client when keys that it has read change, or with BCAST, keys with a prefix.", nil, differs("REDIRECT must name a connection to the same node. For BCAST, the user must be allowed to read all keys with each prefix.")),
 		row("client|trackinginfo", 2, Connection, "noscript loading stale", noKeys, "connection", "6.2.0", "", "Describe the tracking of this connection.", nil),
 		row("client|unblock", -3, Connection, admin, noKeys, "connection", "5.0.0", "client-id [TIMEOUT|ERROR]", "End the wait of a connection in BLPOP, XREAD or a similar command.", nil, differs("It returns 0 if the blocked command is attempting a pop at that moment.")),
 		row("client|unpause", 2, Connection, admin, noKeys, "connection", "6.2.0", "", "End a pause.", nil))),

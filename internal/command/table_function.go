@@ -1,46 +1,30 @@
 package command
 
-// This file has the rows of functions, which package eval runs. Until the cluster has reached their
-// feature level, no library can be loaded, and the leader may not know these commands. The client's
-// own node then answers them as a Redis without functions does.
+// This file has the rows of functions, which package eval runs.
 
-import (
-	"cmp"
-
-	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/data/rdb"
-)
+import "github.com/raftcask/raftcask/internal/data/rdb"
 
 const callSyntax = "function numkeys [key ...] [arg ...]"
 
 var functionRows = []*Spec{
-	functionRow("fcall", -3, Write, scripting, counted(2, changes), callSyntax, "Call a function of a loaded library.", answer(errNoFunction), NeedsCaller,
+	functionRow("fcall", -3, Write, scripting, counted(2, changes), callSyntax, "Call a function of a loaded library.", NeedsCaller,
 		differs("A function that raises an error has no effect, its time and memory are limited, and the local variables of a library are reset for each call.")),
-	functionRow("fcall_ro", -3, Write, "readonly "+scripting, counted(2, reads), callSyntax, "Call a function that has the flag no-writes.", answer(errNoFunction), NeedsCaller,
+	functionRow("fcall_ro", -3, Write, "readonly "+scripting, counted(2, reads), callSyntax, "Call a function that has the flag no-writes.", NeedsCaller,
 		differs("Its time and memory are limited, and the local variables of a library are reset for each call.")),
 	explained(container(row("function", -2, Connection, "", noKeys, "scripting", "7.0.0", "subcommand [argument ...]", "Load libraries of functions, list them, and delete them.", nil),
-		functionRow("function|delete", 3, Write, "write noscript", noKeys, "library-name", "Delete a library with its functions.", answer(Err("ERR Library not found")), in("write")),
-		functionRow("function|dump", 2, ReadAll, "noscript", noKeys, "", "Return all libraries in Redis's own format.", answer(Bulk(rdb.DumpLibraries(nil)))),
-		functionRow("function|flush", -2, Write, "write noscript", noKeys, "[ASYNC|SYNC]", "Delete all libraries.", flushNoFunctions, in("write")),
-		functionRow("function|kill", 2, ReadAll, "noscript allow_busy", noKeys, "", "Stop the function that is running. Nothing of it is applied.", answer(Err("NOTBUSY No scripts in execution right now.")),
+		functionRow("function|delete", 3, Write, "write noscript", noKeys, "library-name", "Delete a library with its functions.", in("write")),
+		functionRow("function|dump", 2, ReadAll, "noscript", noKeys, "", "Return all libraries in Redis's own format."),
+		functionRow("function|flush", -2, Write, "write noscript", noKeys, "[ASYNC|SYNC]", "Delete all libraries.", in("write")),
+		functionRow("function|kill", 2, ReadAll, "noscript allow_busy", noKeys, "", "Stop the function that is running. Nothing of it is applied.",
 			changesLeader, differs("It also stops a function that has written.")),
-		functionRow("function|list", -2, ReadAll, "noscript", noKeys, "[LIBRARYNAME library-name-pattern] [WITHCODE]", "List the libraries with their functions.", listNoFunctions),
-		functionRow("function|load", -3, Write, "write denyoom noscript", noKeys, "[REPLACE] function-code", "Load a library on all nodes.", nil, in("write")),
-		functionRow("function|restore", -3, Write, "write denyoom noscript", noKeys, "serialized-value [FLUSH|APPEND|REPLACE]", "Load the libraries that FUNCTION DUMP returned, here or on a Redis server.", restoreNoFunctions, in("write")),
-		functionRow("function|stats", 2, ReadAll, "noscript allow_busy", noKeys, "", "Name the function that is running, and count the libraries and functions.", answer(FunctionStats(Nil(), 0, 0))))),
+		functionRow("function|list", -2, ReadAll, "noscript", noKeys, "[LIBRARYNAME library-name-pattern] [WITHCODE]", "List the libraries with their functions."),
+		functionRow("function|load", -3, Write, "write denyoom noscript", noKeys, "[REPLACE] function-code", "Load a library on all nodes.", in("write")),
+		functionRow("function|restore", -3, Write, "write denyoom noscript", noKeys, "serialized-value [FLUSH|APPEND|REPLACE]", "Load the libraries that FUNCTION DUMP returned, here or on a Redis server.", in("write")),
+		functionRow("function|stats", 2, ReadAll, "noscript allow_busy", noKeys, "", "Name the function that is running, and count the libraries and functions."))),
 }
 
-func functionRow(name string, arity int, class Class, flags string, keys []keyRange, syntax, summary string, early func([][]byte) *Reply, options ...option) *Spec {
-	s := row(name, arity, class, flags, keys, "scripting", "7.0.0", syntax, summary, nil, append(options, level(keyspace.LevelFunctions))...)
-	s.early = early
-	return script(s)
-}
-
-var errNoFunction = Err("ERR Function not found")
-
-// answer returns a Spec.early that always gives the same reply.
-func answer(r Reply) func([][]byte) *Reply {
-	return func([][]byte) *Reply { return new(r) }
+func functionRow(name string, arity int, class Class, flags string, keys []keyRange, syntax, summary string, options ...option) *Spec {
+	return script(row(name, arity, class, flags, keys, "scripting", "7.0.0", syntax, summary, nil, options...))
 }
 
 // FunctionStats is the reply to FUNCTION STATS.
@@ -59,8 +43,6 @@ func CheckFunctionFlush(args [][]byte) *Reply {
 	}
 	return nil
 }
-
-func flushNoFunctions(args [][]byte) *Reply { return cmp.Or(CheckFunctionFlush(args), new(OK())) }
 
 // ParseFunctionList reads the arguments of FUNCTION LIST. Without LIBRARYNAME, the pattern is "*".
 func ParseFunctionList(args [][]byte) (pattern []byte, withCode bool, bad *Reply) {
@@ -82,11 +64,6 @@ func ParseFunctionList(args [][]byte) (pattern []byte, withCode bool, bad *Reply
 	return pattern, withCode, nil
 }
 
-func listNoFunctions(args [][]byte) *Reply {
-	_, _, bad := ParseFunctionList(args)
-	return cmp.Or(bad, new(Array()))
-}
-
 // CheckFunctionRestore returns the reply to a FUNCTION RESTORE with wrong arguments, or nil.
 func CheckFunctionRestore(args [][]byte) *Reply {
 	switch {
@@ -98,11 +75,4 @@ func CheckFunctionRestore(args [][]byte) *Reply {
 		return new(Err("ERR DUMP payload version or checksum are wrong"))
 	}
 	return nil
-}
-
-func restoreNoFunctions(args [][]byte) *Reply {
-	if bad := CheckFunctionRestore(args); bad != nil || len(args[2]) > len(rdb.DumpLibraries(nil)) {
-		return bad
-	}
-	return new(OK())
 }

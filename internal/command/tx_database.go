@@ -25,17 +25,11 @@ func inDatabase(tx Tx, number int) Tx {
 	if number == 0 {
 		return tx
 	}
-	if !ruleOf(tx).Whole {
-		panic(*refuse(`database %d needs feature level 1, which the cluster has not reached: "raftcask cluster status" says why`, number))
-	}
-	return &database{tx, number}
+	return &database{WithoutStrays(tx), number}
 }
 
 // enterDatabase returns the Tx of the call's database.
 func (c *Call) enterDatabase(tx Tx) Tx {
-	if c.Spec.Is(ownRecords) {
-		return tx
-	}
 	tx = inDatabase(tx, c.DB)
 	for i := range c.Spec.KeysOf(c.Args) {
 		checkKeyFits(tx, c.Args[i])
@@ -125,8 +119,6 @@ func runFlushDB(tx Tx, args [][]byte) Reply {
 		return runFlushAll(tx, args)
 	case own == 0:
 		return OK()
-	case levelOf(tx) < keyspace.LevelFlushMarkers:
-		return flushWithoutMarker(tx, args, alone)
 	case own <= threshold.Count(fewKeys):
 		if keys, more, err := keysWithPrefix(tx, nil, threshold.Count(fewKeys)); err == nil && !more {
 			sign := keyspace.Scope(db).Sign() // the entry keeps only the delete
@@ -148,21 +140,6 @@ func flushEachScope(tx Tx) Reply {
 	return OK()
 }
 
-// flushWithoutMarker is FLUSHDB below feature level 2. alone says that the other databases are empty.
-func flushWithoutMarker(tx Tx, args [][]byte, alone bool) Reply {
-	keys, more, err := keysWithPrefix(tx, nil, maxDeletedKeys)
-	switch {
-	case (more || err != nil) && alone && !hasLeases(tx): // leases belong to database 0
-		return runFlushAll(tx, args)
-	case err != nil:
-		return walkFailed(tx, err)
-	case more:
-		return *refuse("this database has more than %d keys, or %d bytes of keys, the others are not empty, and the cluster is below "+
-			"feature level 2: finish the upgrade, delete keys in parts with SCAN and DEL, or use FLUSHALL", maxDeletedKeys, maxDeletedBytes)
-	}
-	return deleteEach(tx, keys)
-}
-
 func deleteEach(tx Tx, keys [][]byte) Reply {
 	for _, key := range keys {
 		must(tx.Delete(key))
@@ -180,14 +157,4 @@ func keysWithPrefix(tx Tx, prefix []byte, limit int) (keys [][]byte, more bool, 
 		return Step{Stop: more}
 	})
 	return keys, more, err
-}
-
-// hasLeases returns true if it cannot tell.
-func hasLeases(tx Tx) (found bool) {
-	prefix := keyspace.Leases
-	_, _, err := inDatabase(tx, 0).Walk(prefix, prefix, func([]byte, Meta) Step {
-		found = true
-		return Step{Stop: true}
-	})
-	return found || err != nil
 }

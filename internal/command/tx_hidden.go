@@ -1,14 +1,13 @@
 package command
 
 import (
-	"bytes"
 	"slices"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 var (
-	// ScriptsKey has the scripts that were loaded below feature level 3, in the interpreter's format.
+	// ScriptsKey has the scripts that releases before 0.5 have loaded, in the interpreter's format.
 	ScriptsKey = keyspace.Scripts
 	// UsersKey has the users (package acl).
 	UsersKey = keyspace.Users
@@ -32,14 +31,13 @@ func ruleOf(tx Tx) keyspace.Rule {
 func hides(tx Tx, key []byte) bool { return keyspace.Reserved(key) && ruleOf(tx).Hides(key) }
 
 // namesHidden reports whether one of the call's keys is hidden. It passes over the keys in
-// Reserved: Check has refused them to clients, and the node's own calls name them. The level is the
-// exception, because a node without levels forwards commands that name it.
+// Reserved: Check has refused them to clients, and the node's own calls name them.
 func (c *Call) namesHidden(tx Tx) bool {
 	if !slices.ContainsFunc(c.Args, keyspace.Reserved) {
 		return false
 	}
 	for i := range c.Spec.KeysOf(c.Args) {
-		if key := c.Args[i]; hides(tx, key) && !keyspace.IsSetting(key) || bytes.Equal(key, keyspace.Level) {
+		if key := c.Args[i]; hides(tx, key) && !keyspace.IsSetting(key) {
 			return true
 		}
 	}

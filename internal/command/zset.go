@@ -153,7 +153,7 @@ func (o *addOptions) add(tx Tx, key []byte, given []members.Scored) Reply {
 	c := openCollection(tx, key, keyspace.SortedSet)
 	z, last := sortedOf(c), Nil()
 	before, changed := z.Len(), 0
-	c.Buffers = before >= threshold.Count(bufferedFrom) && levelOf(tx) >= keyspace.LevelWriteBuffer
+	c.Buffers = before >= threshold.Count(bufferedFrom)
 	z.GatherPut(given)
 	for _, g := range given {
 		old, exists := z.Score(g.Member)

@@ -1,11 +1,11 @@
 package command_test
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
-	"reflect"
+	"slices"
 	"strconv"
-	"strings"
 	"testing"
 
 	"github.com/raftcask/raftcask/internal/command"
@@ -13,7 +13,7 @@ import (
 	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
-// board is a large sorted set at a feature level. It counts what is written.
+// board is a large sorted set. It counts what is written.
 type board struct {
 	*observed
 	*rand.Rand
@@ -21,11 +21,8 @@ type board struct {
 	brief                   *tree.Cache // not nil while it reads as a node does
 }
 
-func newBoard(t testing.TB, level, members int) *board {
+func newBoard(t testing.TB, members int) *board {
 	b := &board{observed: newObserved(t), Rand: rand.New(rand.NewPCG(1, 2)), members: members}
-	if err := b.Put(keyspace.Level, keyspace.FormatLevel(level), 0); err != nil {
-		t.Fatal(err)
-	}
 	for i := 0; i < members; {
 		args := []string{"ZADD", "z"}
 		for end := i + 1000; i < end; i++ {
@@ -67,62 +64,96 @@ func (b *board) member() string { return fmt.Sprintf("m:%010d", b.IntN(b.members
 func (b *board) rank() string   { return strconv.Itoa(b.IntN(b.members)) }
 func (b *board) rescore()       { b.run("ZADD", "z", b.rank(), b.member()) }
 
-// Below the level, no record may have the form that older nodes cannot read.
 func TestWriteBufferSavesRecordsAndChangesNoAnswer(t *testing.T) {
 	const members, rounds = 20_000, 3000
-	plain, buffered := newBoard(t, keyspace.LevelWriteBuffer-1, members), newBoard(t, keyspace.LevelWriteBuffer, members)
+	type scored struct {
+		score int
+		name  string
+	}
+	z, scores := newBoard(t, members), map[string]int{}
+	for i := range members {
+		scores[fmt.Sprintf("m:%010d", i)] = i
+	}
 	for range rounds {
-		plain.rescore()
-		buffered.rescore()
+		member, score := z.member(), z.IntN(members)
+		scores[member] = score
+		z.run("ZADD", "z", strconv.Itoa(score), member)
 	}
-	if plain.records < 5*rounds || buffered.records > 7*rounds/2 {
-		t.Errorf("%d ZADD write %d records below the level, and %d at it", rounds, plain.records, buffered.records)
+	if z.records > 7*rounds/2 { // without the buffer, each writes 5
+		t.Errorf("%d ZADD write %d records", rounds, z.records)
 	}
-	for i := range rounds {
-		rank := plain.IntN(members / 2)
-		from, to, member := strconv.Itoa(rank), strconv.Itoa(rank+20), plain.member()
-		for _, args := range [][]string{{"ZADD", "z", plain.rank(), plain.member()}, {"ZINCRBY", "z", "-7", member}, [][]string{
-			{"ZRANK", "z", member}, {"ZREM", "z", member}, {"ZPOPMIN", "z"}, {"ZPOPMAX", "z"}, {"ZCOUNT", "z", from, to},
-			{"ZRANGE", "z", from, to, "REV", "WITHSCORES"}, {"ZREMRANGEBYSCORE", "z", from, to}, {"ZADD", "z", from, member + strings.Repeat("x", 40)},
-		}[i%8]} {
-			if want, got := plain.run(args...), buffered.run(args...); !reflect.DeepEqual(got, want) {
-				t.Fatalf("round %d, %q: %v, and without the buffer %v", i, args, got, want)
-			}
+	var model []scored
+	for name, score := range scores {
+		model = append(model, scored{score, name})
+	}
+	order := func(a, b scored) int { return cmp.Or(cmp.Compare(a.score, b.score), cmp.Compare(a.name, b.name)) }
+	slices.SortFunc(model, order)
+	want := func(reply command.Reply, part []scored) {
+		t.Helper()
+		var got []scored
+		for name := range reply.All() {
+			got = append(got, scored{name: string(name.Bytes())})
+		}
+		if !slices.EqualFunc(got, part, func(a, b scored) bool { return a.name == b.name }) {
+			t.Fatalf("got %d members, and not the %d from %v on", len(got), len(part), part[0])
 		}
 	}
-	buffered.run("COPY", "z", "copy")
-	buffered.run("DEL", "z")
-	if !reflect.DeepEqual(buffered.run("ZRANGE", "copy", "0", "-1", "WITHSCORES"), plain.run("ZRANGE", "z", "0", "-1", "WITHSCORES")) {
-		t.Error("the copy differs")
+	for i := range rounds {
+		rank := z.IntN(len(model) - 20)
+		m := model[rank]
+		if got := z.run("ZRANK", "z", m.name).Int(); got != int64(rank) {
+			t.Fatalf("round %d: %s has the rank %d, want %d", i, m.name, got, rank)
+		}
+		want(z.run("ZRANGE", "z", strconv.Itoa(rank), strconv.Itoa(rank+19)), model[rank:rank+20])
+		switch i % 8 {
+		case 0:
+			z.run("ZREMRANGEBYRANK", "z", strconv.Itoa(rank), strconv.Itoa(rank+19))
+			model = slices.Delete(model, rank, rank+20)
+		case 1:
+			z.run("ZREM", "z", m.name)
+			model = slices.Delete(model, rank, rank+1)
+		case 2:
+			z.run("ZPOPMIN", "z")
+			z.run("ZPOPMAX", "z")
+			model = model[1 : len(model)-1]
+		default:
+			change := z.IntN(members) - m.score
+			z.run("ZINCRBY", "z", strconv.Itoa(change), m.name)
+			m.score += change
+			model = slices.Delete(model, rank, rank+1)
+			place, _ := slices.BinarySearchFunc(model, m, order)
+			model = slices.Insert(model, place, m)
+		}
 	}
-	if problems := buffered.Audit(); len(problems) > 0 {
+	z.run("COPY", "z", "copy")
+	z.run("DEL", "z")
+	want(z.run("ZRANGE", "copy", "0", "-1"), model)
+	if problems := z.Audit(); len(problems) > 0 {
 		t.Error(problems)
 	}
 }
 
 func BenchmarkWriteBuffer(b *testing.B) {
-	for _, level := range []int{keyspace.LevelWriteBuffer - 1, keyspace.LevelWriteBuffer} {
-		z := newBoard(b, level, 100_000)
-		for range 100_000 {
-			z.rescore()
-		}
-		for name, run := range map[string]func(){
-			"ZADD":   z.rescore,
-			"ZRANK":  func() { z.run("ZRANK", "z", z.member()) },
-			"ZRANGE": func() { from := z.IntN(z.members); z.run("ZRANGE", "z", strconv.Itoa(from), strconv.Itoa(from+99)) },
-		} {
-			b.Run(fmt.Sprintf("%s/level=%d", name, level), func(b *testing.B) {
-				b.ReportAllocs()
-				z.records, z.bytes, z.brief = 0, 0, nil
-				if name != "ZADD" {
-					z.brief = &tree.Cache{Brief: true}
-				}
-				for b.Loop() {
-					run()
-				}
-				b.ReportMetric(float64(z.records)/float64(b.N), "records/op")
-				b.ReportMetric(float64(z.bytes)/float64(b.N), "written-B/op")
-			})
-		}
+	z := newBoard(b, 100_000)
+	for range 100_000 {
+		z.rescore()
+	}
+	for name, run := range map[string]func(){
+		"ZADD":   z.rescore,
+		"ZRANK":  func() { z.run("ZRANK", "z", z.member()) },
+		"ZRANGE": func() { from := z.IntN(z.members); z.run("ZRANGE", "z", strconv.Itoa(from), strconv.Itoa(from+99)) },
+	} {
+		b.Run(name, func(b *testing.B) {
+			b.ReportAllocs()
+			z.records, z.bytes, z.brief = 0, 0, nil
+			if name != "ZADD" {
+				z.brief = &tree.Cache{Brief: true}
+			}
+			for b.Loop() {
+				run()
+			}
+			b.ReportMetric(float64(z.records)/float64(b.N), "records/op")
+			b.ReportMetric(float64(z.bytes)/float64(b.N), "written-B/op")
+		})
 	}
 }

@@ -11,14 +11,13 @@ import (
 
 	"github.com/raftcask/raftcask/internal/command/internal/geo"
 	"github.com/raftcask/raftcask/internal/command/internal/members"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 var geoRows = slices.Concat(geoSearchRows, []*Spec{
-	row("geoadd", -5, Write, grow, oneKey(updates|creates), "geo", "3.2.0", "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]", "Add places to a sorted set, or move them.", runGeoAdd, level(keyspace.LevelGeo)),
-	row("geopos", -2, Read, read, oneKey(reads), "geo", "3.2.0", "key [member [member ...]]", "Return the longitude and the latitude of members.", eachPlace(coordinates, NilArray()), level(keyspace.LevelGeo)),
-	row("geohash", -2, Read, read, oneKey(reads), "geo", "3.2.0", "key [member [member ...]]", "Return the geohashes of members.", eachPlace(geohash, Nil()), level(keyspace.LevelGeo)),
-	row("geodist", -4, Read, read, oneKey(reads), "geo", "3.2.0", "key member1 member2 [M|KM|FT|MI]", "Return the distance between two members.", runGeoDist, level(keyspace.LevelGeo)),
+	row("geoadd", -5, Write, grow, oneKey(updates|creates), "geo", "3.2.0", "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]", "Add places to a sorted set, or move them.", runGeoAdd),
+	row("geopos", -2, Read, read, oneKey(reads), "geo", "3.2.0", "key [member [member ...]]", "Return the longitude and the latitude of members.", eachPlace(coordinates, NilArray())),
+	row("geohash", -2, Read, read, oneKey(reads), "geo", "3.2.0", "key [member [member ...]]", "Return the geohashes of members.", eachPlace(geohash, Nil())),
+	row("geodist", -4, Read, read, oneKey(reads), "geo", "3.2.0", "key member1 member2 [M|KM|FT|MI]", "Return the distance between two members.", runGeoDist),
 })
 
 // parsePoint reads "longitude latitude".

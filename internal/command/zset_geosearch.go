@@ -10,7 +10,6 @@ import (
 
 	"github.com/raftcask/raftcask/internal/command/internal/geo"
 	"github.com/raftcask/raftcask/internal/command/internal/members"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 const (
@@ -25,12 +24,12 @@ const (
 )
 
 var geoSearchRows = []*Spec{
-	row("geosearch", -7, Read, read, oneKey(reads), "geo", "6.2.0", "key "+geoArea+geoOrder+geoWith, "Return the members in a circle or a box. It needs one FROM and one BY.", geoQuery{options: 2}.run, level(keyspace.LevelGeo), Computes, resultLimited),
-	row("geosearchstore", -8, Write, grow, twoKeys(overwrites, reads), "geo", "6.2.0", "destination source "+geoArea+geoOrder+" [STOREDIST]", "Store the result of GEOSEARCH.", geoQuery{options: 3, mayStore: true}.run, level(keyspace.LevelGeo), storeLimited),
-	row("georadius", -6, Write, grow, radiusKeys(afterPoint), "geo", "3.2.0", "key longitude latitude"+geoRadius+geoStore, "Return or store the members around a point.", geoQuery{options: afterPoint, mayStore: true}.run, level(keyspace.LevelGeo), eitherLimited),
-	row("georadius_ro", -6, Read, read, oneKey(reads), "geo", "3.2.10", "key longitude latitude"+geoRadius, "Return the members around a point.", geoQuery{options: afterPoint}.run, level(keyspace.LevelGeo), Computes, resultLimited),
-	row("georadiusbymember", -5, Write, grow, radiusKeys(afterMember), "geo", "3.2.0", "key member"+geoRadius+geoStore, "Return or store the members around a member.", geoQuery{options: afterMember, mayStore: true}.run, level(keyspace.LevelGeo), eitherLimited),
-	row("georadiusbymember_ro", -5, Read, read, oneKey(reads), "geo", "3.2.10", "key member"+geoRadius, "Return the members around a member.", geoQuery{options: afterMember}.run, level(keyspace.LevelGeo), Computes, resultLimited),
+	row("geosearch", -7, Read, read, oneKey(reads), "geo", "6.2.0", "key "+geoArea+geoOrder+geoWith, "Return the members in a circle or a box. It needs one FROM and one BY.", geoQuery{options: 2}.run, Computes, resultLimited),
+	row("geosearchstore", -8, Write, grow, twoKeys(overwrites, reads), "geo", "6.2.0", "destination source "+geoArea+geoOrder+" [STOREDIST]", "Store the result of GEOSEARCH.", geoQuery{options: 3, mayStore: true}.run, storeLimited),
+	row("georadius", -6, Write, grow, radiusKeys(afterPoint), "geo", "3.2.0", "key longitude latitude"+geoRadius+geoStore, "Return or store the members around a point.", geoQuery{options: afterPoint, mayStore: true}.run, eitherLimited),
+	row("georadius_ro", -6, Read, read, oneKey(reads), "geo", "3.2.10", "key longitude latitude"+geoRadius, "Return the members around a point.", geoQuery{options: afterPoint}.run, Computes, resultLimited),
+	row("georadiusbymember", -5, Write, grow, radiusKeys(afterMember), "geo", "3.2.0", "key member"+geoRadius+geoStore, "Return or store the members around a member.", geoQuery{options: afterMember, mayStore: true}.run, eitherLimited),
+	row("georadiusbymember_ro", -5, Read, read, oneKey(reads), "geo", "3.2.10", "key member"+geoRadius, "Return the members around a member.", geoQuery{options: afterMember}.run, Computes, resultLimited),
 }
 
 // radiusKeys finds the source, and the key after the last STORE or STOREDIST. The only other option

@@ -13,7 +13,7 @@ import (
 
 func TestRemovingMostOfACollectionCostsWhatRemains(t *testing.T) {
 	const n = 20_000
-	s := newScale(t, 5)
+	s := newScale(t)
 	s.fill(n)
 	members := []string{"ZADD", "lex"}
 	for i := range n {
@@ -37,7 +37,7 @@ func TestRemovingMostOfACollectionCostsWhatRemains(t *testing.T) {
 
 func TestTrimmedSortedSetFindsExactlyTheMembersThatRemain(t *testing.T) {
 	seed := seedtest.New(t)
-	rng, s := rand.New(rand.NewPCG(seed, 0)), newScale(t, 5)
+	rng, s := rand.New(rand.NewPCG(seed, 0)), newScale(t)
 	for range 40 {
 		padding := strings.Repeat("x", []int{0, 0, 60, 1500}[rng.IntN(4)])
 		all, add := make([]string, 1+rng.IntN(1000)), []string{"ZADD", "z"}
@@ -67,7 +67,7 @@ func TestTrimmedSortedSetFindsExactlyTheMembersThatRemain(t *testing.T) {
 }
 
 func TestTrimDoesNotRewriteTheLongMembersThatRemain(t *testing.T) {
-	s := newScale(t, 5)
+	s := newScale(t)
 	s.fill(100)
 	for i := range 20 {
 		s.do("ZADD", "z", "1000", strings.Repeat("x", 100_000)+strconv.Itoa(i))

@@ -13,7 +13,6 @@ import (
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/command/commandtest"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // fake is a backend with its data in a map. ACL changes its users.
@@ -27,7 +26,6 @@ type fake struct {
 func newFake(password string) *fake {
 	b := &fake{mem: commandtest.New()}
 	b.users.Store(acl.New(password))
-	_ = b.mem.Put(keyspace.Level, keyspace.FormatLevel(1), 0) // a map takes any key
 	return b
 }
 

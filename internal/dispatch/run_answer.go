@@ -136,11 +136,6 @@ func withoutKeys(info command.Reply) command.Reply {
 
 // askNode asks the backend for the reply to a command of class Server.
 func (c *Client) askNode(r Request) command.Reply {
-	if _, reads := r.call.Spec.Inner(r.call.Args); reads {
-		if refused := c.checkDatabase(r); refused != nil {
-			return *refused
-		}
-	}
 	ctx := c.port // a change of the cluster goes on if its client is cut off
 	if waits(r.call.Spec) {
 		ctx = c.ctx

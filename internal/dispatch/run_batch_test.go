@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
@@ -28,9 +29,17 @@ type leveled struct {
 
 func (b leveled) NeedLevel(ctx context.Context, level int) error { return b.need(ctx, level) }
 
+// makeNew treats a command as one that the last release lacks, until the test ends.
+func makeNew(t *testing.T, name string) {
+	spec, _ := command.Find([]byte(name))
+	spec.Level = keyspace.KnownLevel
+	t.Cleanup(func() { spec.Level = 0 })
+}
+
 // TestWriteBeforeRangesIsNotAppliedAfterItsClientGaveUp: the node cannot learn the feature level.
 // Jedis gives up after 2 s, and the INCR would count twice if it were sent again.
 func TestWriteBeforeRangesIsNotAppliedAfterItsClientGaveUp(t *testing.T) {
+	makeNew(t, "range")
 	vtime.Test(t, func(t *testing.T) {
 		reached := false
 		needLevel := func(ctx context.Context, _ int) error {

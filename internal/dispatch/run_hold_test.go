@@ -291,6 +291,7 @@ func TestRightThatANodeHasMissedCausesNoNOPERM(t *testing.T) {
 }
 
 func TestWaitForTheFeatureLevelCountsTowardsTheLatestTime(t *testing.T) {
+	makeNew(t, "lpush")
 	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
 		f.empty = true
 		f.refuse = func(command.Call) *command.Reply { return new(command.NotApplied("the command waited too long")) }

@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/internal/command"
-	"github.com/raftcask/raftcask/internal/data/downgrade"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/receipt"
 	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
 )
@@ -32,24 +30,16 @@ func (c *Client) notePop(call *command.Call) {
 // confirmingPrefix begins the slots of ONCE whose jobs a client with ConfirmsJobs confirms.
 const confirmingPrefix = "ack:"
 
-// protectOnce prepares a call for a ticket with such a slot, or returns the reply that refuses it.
-func (c *Client) protectOnce(call *command.Call, ticket *receipt.Ticket) *command.Reply {
+// protectOnce prepares a call for a ticket with such a slot.
+func (c *Client) protectOnce(call *command.Call, ticket *receipt.Ticket) {
 	if call.Spec == once {
 		call.DB = c.db // the leader looks for the delivery there
-		return nil
+		return
 	}
 	pop := c.d.cfg.Deliveries.PopFor(call, *ticket)
-	if pop == nil || redeliver.IsSortedPop(call) && !c.ConfirmsSorted {
-		return nil
-	}
-	protects, known := c.d.protectsQueues(c.ctx)
-	if !known {
-		return new(command.NoLeader())
-	}
-	if protects {
+	if pop != nil && (c.ConfirmsSorted || !redeliver.IsSortedPop(call)) {
 		call.Pop = pop
 	}
-	return nil
 }
 
 // onlyConfirms reports whether all calls may be confirmations of jobs. They change no data, and pass
@@ -71,12 +61,7 @@ func (c *Client) tryConfirmedPops(ctx context.Context, calls []command.Call) (re
 func (c *Client) tryPlainPops(ctx context.Context, calls []command.Call) (replies []command.Reply, taken bool) {
 	t := c.d.cfg.Deliveries
 	c.awaitResumption(ctx, t.Paused())
-	switch protects, known := c.d.protectsQueues(ctx); {
-	case !known:
-		return slices.Repeat([]command.Reply{command.NoLeader()}, len(calls)), false
-	case !protects:
-		return c.d.backend.Try(ctx, calls, &c.budget)
-	case t.Draining() && slices.ContainsFunc(calls, c.deliveries.MayTakeJob):
+	if t.Draining() && slices.ContainsFunc(calls, c.deliveries.MayTakeJob) {
 		select { // the worker would connect to this node again
 		case <-c.from.Closing:
 		case <-ctx.Done():
@@ -100,29 +85,4 @@ func (c *Client) awaitResumption(ctx context.Context, pause time.Duration) {
 	case <-c.from.Closing:
 	case <-ctx.Done():
 	}
-}
-
-// protectsQueues reports whether the cluster has the feature level. Only --redeliver raises
-// it, because that closes the downgrade window. While something holds the level back, the node asks
-// the leader only once a second.
-func (d *Dispatcher) protectsQueues(ctx context.Context) (protects, known bool) {
-	if d.backend.NeedLevel(d.ended, keyspace.LevelDeliveries) == nil {
-		return true, true
-	}
-	if at := d.unprotectedAt.Load(); at != nil && time.Since(*at) < time.Second {
-		return false, true
-	}
-	ctx, cancel := context.WithTimeout(ctx, levelWait+d.slack())
-	defer cancel()
-	if d.cfg.Deliveries.NamesQueues() {
-		ctx = downgrade.For(ctx, "--redeliver")
-	}
-	err := d.backend.NeedLevel(ctx, keyspace.LevelDeliveries)
-	if err == nil || ctx.Err() != nil {
-		return err == nil, err == nil
-	}
-	if before := d.unprotectedAt.Swap(new(time.Now())); before == nil {
-		d.cfg.Logger.Warn("the queues are not protected yet: redelivery needs feature level 7", "reason", err)
-	}
-	return false, true
 }

@@ -134,6 +134,7 @@ func TestLongOutageEndsWaitsWithoutAnErrorForWorkers(t *testing.T) {
 }
 
 func TestWorkerOfANewNodeWithoutALeaderGetsNoError(t *testing.T) {
+	makeNew(t, "blpop")
 	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
 		f.empty = true
 		f.loseLeader()

@@ -5,14 +5,10 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/internal/command/commandtest"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 func TestLongReadOfACollectionLeavesTheProposer(t *testing.T) {
 	mem := commandtest.New()
-	if err := mem.Put(keyspace.Level, []byte("1"), 0); err != nil {
-		t.Fatal(err)
-	}
 	mem.Exec(calls(t, "RPUSH jobs"+strings.Repeat(" "+strings.Repeat("j", 600), 1000)))
 	for read, want := range map[string]runEnd{"LRANGE jobs 0 9": runDone, "LLEN jobs": runDone, "LRANGE jobs 0 -1": runHeavy, "LPOS jobs x": runHeavy} {
 		r := run{calls: calls(t, read), end: 1, room: 1 << 30, long: newLongCommands(0)}

@@ -135,14 +135,13 @@ func New(c Config) *Executor {
 		remote: remote{self: c.Self, group: c.Group, groupID: c.GroupID, peers: c.Peers, changes: c.LeaderChanges, load: cmp.Or[Load](c.Load, noLoad{})},
 		node:   c.Node, accounts: c.Accounts, ownBudget: c.OwnBudget,
 	}
-	large.inParts = func() bool { return e.hasLevel(keyspace.LevelRepliesInParts) }
 	e.local.long.all = c.AllLong
 	e.forwarder = newForwarder(e.remote, e.local, &e.counters, c.Gap)
 	e.forwarder.gate.Disks = c.Disks
 	return e
 }
 
-// Counters count what a node does while another one leads, from feature level 1 on.
+// Counters count what a node does while another one leads.
 type Counters struct {
 	// These count the linearizable reads that this node has answered, and passed on.
 	ReadsHere, ReadsForwarded atomic.Uint64
@@ -191,12 +190,6 @@ func (e *Executor) Try(ctx context.Context, calls []command.Call, budget *wait.B
 // tryOnce makes one try at the node that leads now. taken is false if no leader has taken any
 // command.
 func (e *Executor) tryOnce(ctx context.Context, calls []command.Call, budget *wait.Budget) (replies []command.Reply, taken bool) {
-	for i := range len(calls) - 1 {
-		if calls[i].MayTakeSteps() && !e.hasLevel(keyspace.LevelStepsEndRuns) { // the leader might go on behind it
-			calls = calls[:i+1]
-			break
-		}
-	}
 	limit := beginTry(calls, budget, e.remote.load)
 	if limit.isTooLate() {
 		return fill(nil, len(calls), waitedTooLong()), true
@@ -316,7 +309,7 @@ func (e *Executor) follow(ctx context.Context, calls []command.Call, maxBytes in
 		reads := first(left[:n], command.Write)
 		if writes && reads < n {
 			var plain bool
-			got, plain = e.forwarder.send(ctx, left[:n], bytes, limit, e.hasLevel(keyspace.LevelLongForwarding))
+			got, plain = e.forwarder.send(ctx, left[:n], bytes, limit)
 			if plain {
 				got = e.sendPlain(ctx, left[:n], maxBytes, limit.TryDeadline())
 			}

@@ -15,7 +15,7 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// forwarder passes writes to the leader exactly once, from feature level 1 on.
+// forwarder passes writes to the leader exactly once.
 //
 // A leader can fail between applying a write and answering. To send the write again could apply it
 // twice, and to give up would turn each election into errors. The forwarder keeps these invariants:
@@ -89,7 +89,6 @@ type batch struct {
 	answerBy time.Time // The outcome is awaited until answerBy.
 	arrival  time.Time // arrival is when the commands reached this node.
 	client   wait.Client
-	level2   bool       // The leader knows askRenewable.
 	pass     *flow.Pass // pass is nil for renewals, which do not wait at the gate.
 
 	// done is closed when the following fields are set. Before that, it gets one value if the batch
@@ -135,13 +134,13 @@ func (f *forwarder) close() {
 // send passes a run with writes to the leader, and returns the replies to a prefix. bytes is about
 // what the run adds to the log. If plain is true, the leader can keep no receipt, and nothing has
 // run.
-func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64, limit *try, level2 bool) (replies []command.Reply, plain bool) {
+func (f *forwarder) send(ctx context.Context, calls []command.Call, bytes int64, limit *try) (replies []command.Reply, plain bool) {
 	size := int(batchSize(calls))
 	renews := command.OnlyRenew(calls)
 	large := len(calls) > sharedCalls || max(bytes, int64(size)) > sharedBytes
 	alone := renews || large || slices.ContainsFunc(calls, mayBeSlow)
 	for {
-		p := &batch{ctx: ctx, calls: calls, bytes: size, client: limit.Client, level2: level2, done: make(chan struct{}, 1)}
+		p := &batch{ctx: ctx, calls: calls, bytes: size, client: limit.Client, done: make(chan struct{}, 1)}
 		if !renews {
 			mayLeave := f.awaitRoom(p, limit)
 			if !mayLeave {

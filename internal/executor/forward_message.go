@@ -26,7 +26,6 @@ type message struct {
 	ticket   receipt.Ticket
 	sentAt   int64     // sentAt is in milliseconds of the cluster's clock.
 	departed time.Time // departed is when the message, or its last askRenew, was sent.
-	kind     byte      // kind is askWrites or askRenewable.
 	hasSlot  bool
 	slow     func() // slow lets the next message leave. It may be nil, and may be called often.
 }
@@ -59,18 +58,14 @@ func (f *forwarder) carry(members []*batch, slow func()) {
 	t.ticket = ticket
 	t.hasSlot = true
 	t.departed = now
-	t.kind = askWrites
 	defer f.giveBack(&t)
-	if t.members[0].level2 {
-		t.kind = askRenewable
-	}
 	f.counters.Messages.Add(1)
 	f.counters.Batches.Add(uint64(len(t.batches)))
 	t.sentAt = f.local.group.ReadTx().Now()
 	if bytes > agedBytes {
 		ctx = wait.WithArrival(ctx, t.members[0].arrival)
 	}
-	answer, err := f.remote.ask(ctx, encodeWrites(t.kind, t.ticket, t.batches, bytes), f.watchLeader(&t))
+	answer, err := f.remote.ask(ctx, encodeWrites(t.ticket, t.batches, bytes), f.watchLeader(&t))
 	f.leaveGate(&t, answer, err)
 	f.conclude(&t, answer, err)
 }
@@ -120,9 +115,7 @@ func (f *forwarder) settle(t *message, cause error) {
 		cause = context.DeadlineExceeded
 	}
 	req := binary.AppendUvarint(appendTicket([]byte{askSettle}, t.ticket), uint64(t.sentAt))
-	if t.kind == askRenewable {
-		req = append(req, 1)
-	}
+	req = append(req, 1)
 	hasReceipt := true
 	for pause := time.Duration(0); ; {
 		if t.slow != nil {

@@ -75,7 +75,7 @@ func newRig(t *testing.T, entryBytes int) *rig {
 		r.proposer.Shutdown(time.Second)
 		_ = store.Close()
 	})
-	r.proposer.Propose(t.Context(), 1, 0, func(tx *propose.Tx, _ int) { _ = tx.Put(keyspace.Level, keyspace.FormatLevel(1), 0) })
+	r.proposer.Propose(t.Context(), 1, 0, func(tx *propose.Tx, _ int) { _ = tx.Put(keyspace.Level, keyspace.FormatLevel(keyspace.KnownLevel), 0) })
 	return r
 }
 
@@ -119,7 +119,7 @@ func (r *rig) ApplyLog(log raft.Log, _ time.Duration) raft.ApplyFuture {
 
 // Call implements Peers.
 func (r *rig) Call(ctx context.Context, _ string, _ transport.Kind, _ uint32, req []byte) ([]byte, error) {
-	if req[0] == askWrites || req[0] == askRenewable {
+	if req[0] == askWrites {
 		r.writes.Add(1)
 	}
 	serve := func() ([]byte, error) { return r.leader.ServeForward(context.Background(), transport.Hello{}, req) }
@@ -471,7 +471,6 @@ func TestWatchersGetTheValuesOfManyLongBitmapsInAPipeline(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		const bitmaps = 12
 		r := newRig(t, 512<<10)
-		r.proposer.Propose(t.Context(), 1, 0, func(tx *propose.Tx, _ int) { _ = tx.Put(keyspace.Level, keyspace.FormatLevel(5), 0) })
 		var bits []string
 		for i := range bitmaps {
 			bits = append(bits, fmt.Sprintf("SETBIT b%d %d 1", i, 8<<23-1))
@@ -548,12 +547,12 @@ func TestReceiptsOfClientsHaveABudget(t *testing.T) {
 
 func FuzzMessages(f *testing.F) {
 	batches := [][]command.Call{calls(f, "SET k v; GET k"), calls(f, "INCR n")}
-	f.Add(encodeWrites(askWrites, receipt.Ticket{Key: keyspace.NewNodeReceipt(), Number: 7}, batches, 0)[1:])
+	f.Add(encodeWrites(receipt.Ticket{Key: keyspace.NewNodeReceipt(), Number: 7}, batches, 0)[1:])
 	f.Add(appendResults(nil, [][]command.Reply{{command.OK()}, {command.Int(1)}}, nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if ticket, got, err := parseWrites(b); err == nil {
-			again := encodeWrites(askWrites, ticket, got, 0)
-			if _, same, err := parseWrites(again[1:]); err != nil || !slices.Equal(encodeWrites(askWrites, ticket, same, 0), again) {
+			again := encodeWrites(ticket, got, 0)
+			if _, same, err := parseWrites(again[1:]); err != nil || !slices.Equal(encodeWrites(ticket, same, 0), again) {
 				t.Errorf("%q does not come back: %v", b, err)
 			}
 		}
@@ -643,6 +642,19 @@ func TestBulkWritesAtAFollowerAreNotRefusedBehindAShortBacklog(t *testing.T) {
 				}
 			})
 			time.Sleep(10 * time.Millisecond) // fixes the order of the writes and of their answers
+		}
+	})
+}
+
+// A receipt would be a stray, and would keep the level from rising.
+func TestFollowerAtLevel0DeletesWithoutAReceipt(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		r := newRig(t, 512<<10)
+		r.want(r.leader, "SET k v", "OK")
+		r.proposer.Propose(t.Context(), 1, 0, func(tx *propose.Tx, _ int) { _ = tx.Delete(keyspace.Level) })
+		r.want(r.follower, "GET k; DEL k; DBSIZE", `"v"; (integer) 1; (integer) 0`)
+		if n := r.writes.Load(); n > 0 {
+			t.Errorf("%d messages have asked for receipts", n)
 		}
 	})
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/raftcask/raftcask/internal/command"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 	"github.com/raftcask/raftcask/transport"
 )
@@ -57,9 +56,6 @@ func (e *Executor) evaluateHere(ctx context.Context, tx ReadTx, calls []command.
 // expired key of the long command must wait for that, which may outlast any request. So it waits on
 // this node, as a write does.
 func (e *Executor) readThere(ctx context.Context, calls []command.Call, maxBytes int, limit *try) []command.Reply {
-	if !e.hasLevel(keyspace.LevelLongForwarding) {
-		return e.sendPlain(ctx, calls, maxBytes, limit.TryDeadline())
-	}
 	req := command.AppendCalls([]byte{askReads}, calls)
 	for {
 		asking, cancel := context.WithDeadline(ctx, limit.TryDeadline())

@@ -25,8 +25,6 @@ type largeReplies struct {
 	bytes    int              // bytes is Config.ReplyBytes.
 	building chan struct{}    // building is full while a read builds such a reply.
 	budget   *headroom.Budget // budget is for results of any size. It may be nil.
-	// inParts reports whether followers can fetch an answer that does not fit into one message.
-	inParts func() bool
 
 	mu     sync.Mutex
 	parked map[uint64]*parkedAnswer
@@ -67,13 +65,11 @@ func (l *largeReplies) ReplyRoom() int { return l.bytes }
 func (l *largeReplies) answerRoom(replies []command.Reply) int {
 	const room = MaxMessageBytes - roomForErrors
 	size := repliesBytes(replies)
-	if size > room && l.canPark() {
+	if size > room && l != nil {
 		return size
 	}
 	return room
 }
-
-func (l *largeReplies) canPark() bool { return l != nil && l.inParts() }
 
 // parkedAnswer waits until its follower has fetched it.
 type parkedAnswer struct {
@@ -90,7 +86,7 @@ const (
 // park returns an answer, or if that is too long for one message, what stands for it.
 func (l *largeReplies) park(answer []byte) []byte {
 	fits := len(answer) <= threshold.Bytes(MaxMessageBytes-roomForErrors/2)
-	if fits || !l.canPark() {
+	if fits || l == nil {
 		return answer
 	}
 	id := rand.Uint64()

@@ -1,6 +1,6 @@
 package executor
 
-// From feature level 2 on, the leader may answer a message with "running" or "held" (long.go). This
+// The leader may answer a message with "running" or "held" (long.go). This
 // file has what the follower does then. Neither kind of waiting takes a slot, so that any number of
 // such clients leave the others alone.
 //

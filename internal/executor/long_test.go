@@ -2,6 +2,7 @@ package executor
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
 	"strings"
 	"sync"
@@ -10,7 +11,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/raftcask/raftcask/cluster/propose"
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/receipt"
@@ -19,10 +19,9 @@ import (
 	"github.com/raftcask/raftcask/transport"
 )
 
-// newLongRig returns a rig at feature level 2 whose long commands take a given time.
+// newLongRig returns a rig whose long commands take a given time.
 func newLongRig(t *testing.T, took time.Duration) *rig {
 	r := newRig(t, 512<<10)
-	r.proposer.Propose(t.Context(), 1, 0, func(tx *propose.Tx, _ int) { _ = tx.Put(keyspace.Level, keyspace.FormatLevel(2), 0) })
 	r.linger = func() { time.Sleep(took) }
 	return r
 }
@@ -178,21 +177,20 @@ func TestLongCommandBeyondItsLimitIsRefusedForGood(t *testing.T) {
 	})
 }
 
-// A follower of release 0.3 cannot renew a deadline.
-func TestLongCommandAtLevel1KeepsItsDeadline(t *testing.T) {
+// A follower of release 0.12 sends the request 0x81 while it replays entries of level 1. It takes a
+// refusal for certain, and then sends a plain request.
+func TestRequestsOfLevel1AreRefusedWithoutEffect(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
-		r := newRig(t, 512<<10)
-		r.linger = func() { time.Sleep(time.Second) }
-		r.network = func(_ context.Context, req []byte, serve func() ([]byte, error)) ([]byte, error) {
-			answer, err := serve()
-			if req[0] > askSettle || req[0] == askWrites && answer[0] > statusNoReceipt {
-				t.Errorf("request %#x with status %d", req[0], answer[0])
+		r, ticket := newRig(t, 512<<10), receipt.Ticket{Key: keyspace.NewNodeReceipt(), Number: 1}
+		writes := encodeWrites(ticket, [][]command.Call{calls(t, "INCR n")}, 0)
+		writes[0] = 0x81
+		settle := binary.AppendUvarint(appendTicket([]byte{askSettle}, ticket), uint64(time.Now().UnixMilli()))
+		for _, req := range [][]byte{writes, settle} {
+			if answer, err := r.leader.ServeForward(t.Context(), transport.Hello{}, req); err == nil {
+				t.Errorf("request %#x got %q", req[0], answer)
 			}
-			return answer, err
 		}
-		go r.follower.Exec(t.Context(), []command.Call{slowPush(t, "hot")})
-		time.Sleep(500 * time.Millisecond)
-		r.want(r.follower, "RPUSH hot held", "(integer) 2")
+		r.want(r.leader, "EXISTS n", "(integer) 0")
 	})
 }
 
@@ -204,7 +202,7 @@ func TestForwardedWriteGetsItsOutcomeAfterALongElection(t *testing.T) {
 				if req[0] == askSettle && time.Now().Before(elected) {
 					return nil, errBroken
 				}
-				if answer, err := serve(); req[0] != askRenewable {
+				if answer, err := serve(); req[0] != askWrites {
 					return answer, err
 				}
 				return nil, errBroken

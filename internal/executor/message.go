@@ -10,33 +10,27 @@ import (
 	"github.com/raftcask/raftcask/internal/data/receipt"
 )
 
-// From feature level 1 on, a follower has two more requests to its leader. Their first byte
-// differs from that of command.AppendCalls. Numbers are uvarints.
+// Besides plain calls, a follower has these requests to its leader. Their first byte differs from
+// that of command.AppendCalls. Numbers are uvarints.
 //
 //	request                                  answer, after the status
-//	askWrites  ticket counts calls           counts replies
-//	askSettle  ticket time                   counts replies, or nothing if nothing has run
+//	askWrites  ticket counts calls           counts replies, or what statusHeld or statusRunning says
+//	askSettle  ticket time 1                 counts replies, or nothing if nothing has run
+//	askRenew   ticket address-of-client      the answer to askWrites, which may be statusRunning
+//	askAwait   id clients waiters            nothing; statusRunning until that long command ends
+//	askReads   calls                         replies; after statusHeld, the id comes first
 //
 //	ticket: number len key       counts: n { number of calls or replies of a batch }*
 //
-// From feature level 2 on, it has these too, and sends askRenewable in place of askWrites:
-//
-//	askRenewable  as askWrites               as askWrites, or what statusHeld or statusRunning says
-//	askRenew      ticket address-of-client   the answer to askRenewable, which may be statusRunning
-//	askAwait      id clients waiters         nothing; statusRunning until that long command ends
-//	askReads      calls                      replies; after statusHeld, the id comes first
-//	askSettle     ticket time 1              as above, for the lasting receipt of askRenewable
-//
-// From feature level 4 on, statusParked may stand for any answer, also that to a plain request:
+// statusParked may stand for any answer, also that to a plain request:
 //
 //	askPart  id offset                       the next bytes of that answer, without a status
 //
 // The calls of all batches, and their replies, are in the format of package command. As in a plain
 // request, a batch gets the replies to a prefix, and the rest of it was certainly not executed.
 const (
-	askWrites byte = 0x81 + iota
-	askSettle
-	askRenewable
+	askSettle byte = 0x82 + iota
+	askWrites
 	askRenew
 	askAwait
 	askReads
@@ -145,9 +139,9 @@ func join[T any](dst []byte, parts [][]T) (_ []byte, all []T) {
 	return dst, all
 }
 
-func encodeWrites(kind byte, t receipt.Ticket, batches [][]command.Call, bytes int) []byte {
+func encodeWrites(t receipt.Ticket, batches [][]command.Call, bytes int) []byte {
 	req := make([]byte, 0, bytes+16*len(batches)+64)
-	req = append(req, kind)
+	req = append(req, askWrites)
 	req = appendTicket(req, t)
 	req, calls := join(req, batches)
 	return command.AppendCalls(req, calls)

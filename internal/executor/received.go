@@ -26,12 +26,11 @@ import (
 // Later commands have left no trace, so the sender may run them again. If nothing was changed,
 // there is no receipt.
 type receivedMessage struct {
-	ticket    receipt.Ticket
-	renewable bool // The message came as askRenewable.
-	runs      []run
-	starts    []int             // starts has the number of each run's first operation.
-	kept      [][]command.Reply // kept has each run's replies, in their form for the receipt.
-	needed    []int             // needed says how many of these the receipt must have.
+	ticket receipt.Ticket
+	runs   []run
+	starts []int             // starts has the number of each run's first operation.
+	kept   [][]command.Reply // kept has each run's replies, in their form for the receipt.
+	needed []int             // needed says how many of these the receipt must have.
 
 	// The proposer's goroutine owns the rest until Propose returns.
 	at         int  // at is the index of the run with the current operation.
@@ -56,9 +55,8 @@ const (
 	keptReadBytes = 4 << 10
 )
 
-// serveWrites answers askWrites and askRenewable. A sender that cannot renew its deadline gets long
-// commands only within that deadline.
-func (l local) serveWrites(ctx context.Context, req []byte, renewable bool, kept *places) ([]byte, error) {
+// serveWrites answers askWrites.
+func (l local) serveWrites(ctx context.Context, req []byte, kept *places) ([]byte, error) {
 	ticket, batches, err := parseWrites(req)
 	if err != nil {
 		return nil, err
@@ -75,7 +73,7 @@ func (l local) serveWrites(ctx context.Context, req []byte, renewable bool, kept
 	}
 	arrived := wait.Arrival(ctx, time.Now())
 	for {
-		c, bytes := l.receive(ctx, ticket, batches, renewable)
+		c, bytes := l.receive(ctx, ticket, batches)
 		l.prefetchWrites(ctx, forwardedEnd(ctx), c.runs)
 		renews := len(batches) == 1 && command.OnlyRenew(batches[0])
 		errs := l.group.Offer(ctx, Proposal{N: c.starts[len(batches)], Eval: c.evaluate, Bytes: bytes, OutcomeTimeout: forwardedTimeout(ctx), Renews: renews})
@@ -89,37 +87,22 @@ func (l local) serveWrites(ctx context.Context, req []byte, renewable bool, kept
 		if !aloneAndNotBegun {
 			return answer, nil
 		}
-		if r.why == runCold {
-			continue
-		}
 		if r.why == runSlow {
-			return l.serveLong(ctx, ticket, r.calls[0], renewable), nil
+			long, _ := l.receive(ctx, ticket, [][]command.Call{{r.calls[0]}})
+			return l.startLong(ctx, long), nil
 		}
-		if r.why != runHeld {
-			return answer, nil
-		}
-		ended := l.awaitLong(ctx, r.heldBy, 1, newWaiter("", r.calls[0]))
-		if !ended {
+		if r.why != runCold {
 			return answer, nil
 		}
 	}
-}
-
-// serveLong runs the first command of a message beside the proposer.
-func (l local) serveLong(ctx context.Context, ticket receipt.Ticket, call command.Call, renewable bool) []byte {
-	c, _ := l.receive(ctx, ticket, [][]command.Call{{call}}, renewable)
-	if renewable {
-		return l.startLong(ctx, c)
-	}
-	return c.answer(l.proposeLong(ctx, newLongCall(call, ""), &c.runs[0], Long{Eval: c.evaluate, Deadline: deadlineOf(ctx)}))
 }
 
 // receive prepares a message. bytes is an estimate of what it adds to the log.
-func (l local) receive(ctx context.Context, ticket receipt.Ticket, batches [][]command.Call, renewable bool) (c *receivedMessage, bytes int64) {
+func (l local) receive(ctx context.Context, ticket receipt.Ticket, batches [][]command.Call) (c *receivedMessage, bytes int64) {
 	n := len(batches)
 	c = &receivedMessage{
-		ticket: ticket, renewable: renewable,
-		runs: make([]run, n), starts: make([]int, n+1), kept: make([][]command.Reply, n), needed: make([]int, n),
+		ticket: ticket,
+		runs:   make([]run, n), starts: make([]int, n+1), kept: make([][]command.Reply, n), needed: make([]int, n),
 	}
 	for i, calls := range batches {
 		for j := range calls {
@@ -239,7 +222,7 @@ func (c *receivedMessage) Seal(book receipt.Book) {
 	for i := range results {
 		results[i] = c.kept[i][:c.needed[i]]
 	}
-	book.PutReceipt(c.ticket.Key, receipt.Receipt{Number: c.ticket.Number, Replies: appendResults(nil, results, nil), Lasting: c.renewable})
+	book.PutReceipt(c.ticket.Key, receipt.Receipt{Number: c.ticket.Number, Replies: appendResults(nil, results, nil)})
 }
 
 // answer returns the answer for the outcomes of the operations.
@@ -280,7 +263,7 @@ func (c *receivedMessage) status() []byte {
 	for i := range c.runs {
 		r := &c.runs[i]
 		heldAtStart := r.why == runHeld && r.end == 0
-		if c.renewable && heldAtStart {
+		if heldAtStart {
 			if held == nil {
 				held = make([]byte, len(c.runs))
 			}
@@ -299,18 +282,14 @@ func (l local) serveSettle(ctx context.Context, req []byte) ([]byte, error) {
 	f := fields{rest: req}
 	ticket := f.ticket()
 	sentAt := int64(f.number())
-	if f.err != nil {
-		return nil, f.err
-	}
-	life := receipt.NodeLife
-	lasting := len(f.rest) > 0
-	if lasting {
-		life = receipt.ClientLife
+	// Without the last byte, the sender has asked release 0.12 for a receipt with a shorter life.
+	if f.err != nil || len(f.rest) == 0 {
+		return nil, errMalformed
 	}
 	answer := []byte{statusNoReceipt}
 	errs := l.group.Offer(ctx, Proposal{N: 1, OutcomeTimeout: forwardedTimeout(ctx), Eval: func(tx Tx, _ int) {
 		// The sender's machine may have been suspended for so long that the receipt has expired.
-		if tx.Now()-sentAt >= life.Milliseconds() {
+		if tx.Now()-sentAt >= receipt.ClientLife.Milliseconds() {
 			return
 		}
 		last, _, err := tx.Receipt(ticket)
@@ -322,7 +301,6 @@ func (l local) serveSettle(ctx context.Context, req []byte) ([]byte, error) {
 		}
 		if !last.Closed {
 			last.Closed = true
-			last.Lasting = lasting
 			tx.PutReceipt(ticket.Key, last)
 		}
 		answer = append([]byte{statusDone}, last.Replies...)

@@ -29,7 +29,7 @@ type Peers interface {
 }
 
 // remote executes batches on the leader, if that is another node. It uses no receipts, so it is for
-// reads, and for writes at feature level 0.
+// reads, and for writes below keyspace.FloorLevel.
 //
 // The request is in the format of command.AppendCalls. The answer, in the format of
 // command.AppendReplies, has the replies to a prefix of the calls. The other calls were certainly

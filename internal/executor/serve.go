@@ -36,8 +36,8 @@ func (e *Executor) serveForward(ctx context.Context, req []byte) ([]byte, error)
 		return notLeading(req), nil
 	}
 	switch kindOf(req) {
-	case askWrites, askRenewable:
-		return e.local.serveWrites(ctx, req[1:], req[0] == askRenewable, e.places)
+	case askWrites:
+		return e.local.serveWrites(ctx, req[1:], e.places)
 	case askAwait:
 		return e.local.serveAwait(ctx, req[1:])
 	case askReads:
@@ -62,7 +62,7 @@ func kindOf(req []byte) byte {
 
 // notLeading is the answer of a node that executes nothing.
 func notLeading(req []byte) []byte {
-	if kindOf(req) >= askWrites {
+	if kindOf(req) >= askSettle {
 		return []byte{statusNotLeader}
 	}
 	return command.AppendReplies(nil, nil)

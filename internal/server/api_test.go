@@ -19,10 +19,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/api/web"
 	"github.com/raftcask/raftcask/internal/command"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch"
 )
 
@@ -36,7 +34,7 @@ type api struct {
 
 func startAPI(t testing.TB) *api {
 	t.Helper()
-	a := &api{t: t, s: startPorts(t, Config{Config: cluster.Config{MaxLevel: keyspace.KnownLevel}})}
+	a := &api{t: t, s: startPorts(t, Config{})}
 	a.web = &nethttp.Client{Transport: &nethttp.Transport{MaxIdleConnsPerHost: 16}}
 	t.Cleanup(a.web.CloseIdleConnections)
 	a.until("the feature level", func() bool { return a.do("GET /v1/kv/?keys", "").status == nethttp.StatusOK })

@@ -18,8 +18,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/raftcask/raftcask/cluster"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
@@ -39,7 +37,7 @@ const allocationsOfADeadline = 4
 // a limit here has to rise, run make bench-compare first.
 func TestCostsOfSetAndGet(t *testing.T) {
 	var diskCalls atomic.Int64
-	cfg := Config{Config: cluster.Config{MaxLevel: keyspace.KnownLevel}}
+	cfg := Config{}
 	cfg.Engine.FS = simdisk.NewFaulty(vfs.OS(), func(simdisk.Op) *simdisk.Fault {
 		diskCalls.Add(1)
 		return nil
@@ -94,7 +92,7 @@ func TestCostsOfSetAndGet(t *testing.T) {
 // TestListLeavesLittleGarbage counts the allocations of a node for a list as Kubernetes reads it.
 func TestListLeavesLittleGarbage(t *testing.T) {
 	const keys, limit = 5000, 500
-	s := startPorts(t, Config{Config: cluster.Config{MaxLevel: keyspace.KnownLevel}, Etcd: Etcd{Address: Address{Bind: "127.0.0.1:0"}}})
+	s := startPorts(t, Config{Etcd: Etcd{Address: Address{Bind: "127.0.0.1:0"}}})
 	conn, err := grpc.NewClient(s.etcd.port.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)

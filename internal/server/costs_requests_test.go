@@ -53,7 +53,6 @@ var costRows = []costRow{
 	{name: "KEYS beside an expired key", before: "SET k:# v PX 1", steps: steps("KEYS k*")},
 	{name: "DELPREFIX of 3 keys", before: "MSET <3|d:#:@ v >", steps: steps("DELPREFIX d:#:")},
 	{name: "INCR with ONCE", data: steps("SET n:# 1"), steps: steps("ONCE 0123456789ab% ^ INCR n:#")},
-	{name: "SET at feature level 0", uneven: true, steps: steps("SET k:# {200}"), change: func(cfg *Config) { cfg.MaxLevel = -1 }},
 	{name: "PUBLISH", steps: steps("PUBLISH news {200}")},
 	{name: "SUBSCRIBE", steps: steps("SUBSCRIBE result:^")},
 

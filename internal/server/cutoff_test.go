@@ -124,7 +124,7 @@ func TestNodeWithoutAClusterReportsAnOutageOnEveryPort(t *testing.T) {
 		m.start()
 		time.Sleep(time.Second)
 		for _, line := range []string{
-			"GET k", "LPUSH l a", "SUBSCRIBE news", "ONCE slot 1 INCR n", "LEASE GRANT 5000", "CHANGES KEY k", "CLIENT TRACKING ON",
+			"GET k", "LPUSH l a", "SUBSCRIBE news", "ONCE slot 1 INCR n", "LEASE GRANT 5000", "CLIENT TRACKING ON",
 			"FUNCTION LIST", "BLPOP l 1", "AUTH app secret", "AUTH secret", "HELLO 3 AUTH app secret", "ACL SETUSER u +lpush",
 			"CONFIG SET notify-keyspace-events KEA",
 		} {
@@ -133,6 +133,7 @@ func TestNodeWithoutAClusterReportsAnOutageOnEveryPort(t *testing.T) {
 			}
 		}
 		m.dial("SELECT 1").send("GET k").gets("-CLUSTERDOWN")
+		m.dial().send("CHANGES KEY k").gets("-TRYAGAIN")
 		for _, request := range [][3]string{
 			{"GET", "/v1/kv/k"}, {"GET", "/v1/kv/k?stale"}, {"GET", "/v1/kv/?keys"}, {"GET", "/v1/kv/k?token=app:secret"}, {"PUT", "/v1/kv/k"},
 			{"DELETE", "/v1/kv/k?recurse"}, {"PUT", "/v1/session/create"}, {"GET", "/v1/session/list"}, {"GET", "/v1/changes/"},

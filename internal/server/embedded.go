@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -88,10 +89,10 @@ func (g *Embedded) Serves(ctx context.Context) error {
 	if err := node.Ready(); err != nil {
 		return err
 	}
-	// The SDK's writes have receipts only from level 1 on. An old member may hold the level back.
+	// Writes wait for the floor. A member that is down may hold it back, and reads work meanwhile.
 	limit, cancel := context.WithTimeout(ctx, firstLevelTime)
 	defer cancel()
-	_ = node.NeedLevel(limit, 1)
+	_ = node.NeedLevel(limit, keyspace.FloorLevel)
 	return node.Freshen(ctx)
 }
 

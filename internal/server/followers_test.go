@@ -3,7 +3,7 @@ package server
 import "testing"
 
 func TestFollowerThatLagsLeavesReadsToTheLeader(t *testing.T) {
-	leader, follower := startThree(t, func(cfg *Config) { cfg.MaxLevel = 1 })
+	leader, follower := startThree(t, func(*Config) {})
 	ask(leader, "SET k 1")
 	counters := follower.backend.Executor.Counters()
 	until(t, "the follower answers a read itself", func() bool {

@@ -583,17 +583,3 @@ func TestLockStarvesNoUserWithAnOldACL(t *testing.T) {
 		})
 	}
 }
-
-func TestLockWorksAtLowFeatureLevels(t *testing.T) {
-	for level := range 3 {
-		t.Run(fmt.Sprint(level), func(t *testing.T) {
-			withLocking(t, func(l *locking) {
-				held := l.take()
-				waiters := l.lineUp(1, lockTTL)
-				l.leader().do("DEL k:token")
-				l.must(held.Release())
-				l.serve(time.Second, waiters...)
-			}, func(cfg *Config) { cfg.MaxLevel = level })
-		})
-	}
-}

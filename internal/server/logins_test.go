@@ -35,10 +35,7 @@ func TestEmptyNodeCallsNoPasswordWrong(t *testing.T) {
 		if refusal, ok := errors.AsType[*client.ServerError](err); !ok || refusal.Code() != "CLUSTERDOWN" {
 			h.t.Errorf("the connection of a backup got %v", err)
 		}
-		old := m.dial("CLIENT CAPA FAREWELL") // an SDK that would go on without its login
-		old.send("HELLO 3 AUTH app secret").gets("-CLUSTERDOWN")
-		old.gets("-ERR not applied")
-		old.gets("EOF")
+		m.dial("CLIENT CAPA FAREWELL").send("HELLO 3 AUTH app secret").gets("-CLUSTERDOWN")
 	})
 }
 

@@ -2,13 +2,11 @@ package server
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/command"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
 	"github.com/raftcask/raftcask/internal/sys/logging"
 )
@@ -31,19 +29,10 @@ func (s *Server) openRedelivery(peek func(command.Call) command.Reply, try redel
 		Patterns: s.cfg.Redeliver, AtMostOnce: s.cfg.atMostOnce, Try: try, Peek: peek, Log: log,
 		Level: func() int { return s.node.Load().Group().Level() },
 	})
-	reached := false
 	s.redelivery.sweeper = &redeliver.Sweeper{
 		Try: try, Log: log, Store: func() redeliver.Store { return s.node.Load().Group().ReadTx() },
 		Tracker: s.redelivery.tracker,
-		Term: func() uint64 {
-			group := s.node.Load().Group()
-			term := group.LeaderTerm()
-			reached = reached || term != 0 && group.Level() >= keyspace.LevelDeliveries
-			if !reached {
-				return 0
-			}
-			return term
-		},
+		Term:    func() uint64 { return s.node.Load().Group().LeaderTerm() },
 	}
 }
 
@@ -57,8 +46,6 @@ func (r *redelivery) start() {
 // observe is an observer of the view.
 func (r *redelivery) observe(now time.Time, status *cluster.ClusterStatus, quorum int) {
 	r.tracker.NoteContact(quorum > 0 && answeringVoters(status.Nodes) >= quorum)
-	r.tracker.SetLeadersKeepPolls(!slices.ContainsFunc(status.Nodes, dropsPolls))
-	r.tracker.SetLeadersKnowRQ(!slices.ContainsFunc(status.Nodes, ignoresRQ))
 	failed := r.failures.observe(now, status.Nodes)
 	if failed {
 		r.tracker.NoteFailure()
@@ -72,16 +59,6 @@ func answeringVoters(nodes []cluster.Status) (count int) {
 		}
 	}
 	return count
-}
-
-// dropsPolls reports whether a node answers, and is of a release that keeps no polled jobs.
-func dropsPolls(n cluster.Status) bool {
-	return n.Role != cluster.RoleUnreachable && (n.Vitals == nil || !n.Vitals.KeepsPolls)
-}
-
-// ignoresRQ reports whether a node answers, and is of release 0.11 or earlier.
-func ignoresRQ(n cluster.Status) bool {
-	return n.Role != cluster.RoleUnreachable && (n.Vitals == nil || !n.Vitals.KnowsRQ)
 }
 
 // stop must be called before the node is closed.

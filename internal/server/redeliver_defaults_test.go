@@ -361,7 +361,7 @@ func TestPipelineOfPopsSharesARecordAndLosesNoLargeElement(t *testing.T) {
 
 func TestDefaultsWriteNothingThatTheLastReleaseCannotRead(t *testing.T) {
 	t.Parallel()
-	held := func(cfg *Config) { cfg.MaxLevel = keyspace.LevelSortedDeliveries - 1 }
+	held := func(cfg *Config) { cfg.MaxLevel = keyspace.FloorLevel }
 	withRack(t, 3, held, func(r *rack) {
 		r.moveApart(40 * time.Millisecond)
 		m := r.roles()[1]

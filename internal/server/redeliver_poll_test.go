@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
 )
 
@@ -35,21 +34,9 @@ func (m *rackMachine) poll(queue string) rackConn {
 	return c
 }
 
-// withPollers runs a test twice. The second time, the nodes poll as they do beside release 0.10.
 func withPollers(t *testing.T, test func(r *rack)) {
 	t.Parallel()
-	exempt := func(cfg *Config) { cfg.atMostOnce, _ = redeliver.ParsePatterns("queue:unprotected") }
-	t.Run("upgraded", func(t *testing.T) { withRack(t, 3, exempt, test) })
-	t.Run("upgrading", func(t *testing.T) {
-		withRack(t, 3, exempt, func(r *rack) {
-			for _, m := range r.machines {
-				s := m.server.Load()
-				s.view.Observe(func(time.Time, *cluster.ClusterStatus) { s.redelivery.tracker.SetLeadersKeepPolls(false) })
-			}
-			time.Sleep(2 * time.Second)
-			test(r)
-		})
-	})
+	withRack(t, 3, func(cfg *Config) { cfg.atMostOnce, _ = redeliver.ParsePatterns("queue:unprotected") }, test)
 }
 
 func TestScheduledJobSurvivesThePollersNode(t *testing.T) {

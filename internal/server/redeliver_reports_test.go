@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/server/admin/doctor"
 )
 
@@ -43,15 +42,6 @@ func (r *rack) awaitMetric(name string, want float64) {
 	})
 }
 
-func TestDoctorSaysThatQueuesAreNotProtectedYet(t *testing.T) {
-	t.Parallel()
-	held := func(cfg *Config) {
-		protectQueues(cfg)
-		cfg.MaxLevel = keyspace.LevelDeliveries - 1
-	}
-	withRack(t, 3, held, func(r *rack) { r.leader().awaitFinding("not protected yet") })
-}
-
 func TestUnconfirmedReturnedAndGivenUpJobsAreCounted(t *testing.T) {
 	t.Parallel()
 	withRack(t, 3, protectQueues, func(r *rack) {
@@ -60,7 +50,7 @@ func TestUnconfirmedReturnedAndGivenUpJobsAreCounted(t *testing.T) {
 		for _, returned := range []int64{0, 2} {
 			m.leaveUnread("SELECT 3", "LPOP queue:a 2", "PING")
 			r.await("the queue's counts on a follower", func() bool {
-				q := doctor.RedeliveryOf(m.server.Load().view.Latest().Nodes).Queues
+				q := doctor.QueuesOf(m.server.Load().view.Latest().Nodes)
 				return len(q) == 1 && q[0].DB == 3 && string(q[0].Key) == "queue:a" && q[0].Unconfirmed == 2 && q[0].Returned == returned
 			})
 			r.awaitMetric("raftcask_jobs_unconfirmed", 2)

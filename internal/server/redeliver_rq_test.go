@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
 )
 
@@ -18,26 +17,9 @@ func rqEnqueue(id string) []string {
 	return []string{"HSET rq:job:" + id + " status queued", "RPUSH rq:queue:a " + id}
 }
 
-// withRQ runs a test twice. The second time, the nodes work as they do beside release 0.11.
 func withRQ(t *testing.T, test func(r *rack)) {
 	t.Parallel()
-	protect := func(cfg *Config) { cfg.Redeliver, _ = redeliver.ParsePatterns("rq:queue:*") }
-	t.Run("upgraded", func(t *testing.T) {
-		withRack(t, 3, protect, func(r *rack) {
-			time.Sleep(3 * time.Second) // the nodes learn each other's releases
-			test(r)
-		})
-	})
-	t.Run("upgrading", func(t *testing.T) {
-		withRack(t, 3, protect, func(r *rack) {
-			for _, m := range r.machines {
-				s := m.server.Load()
-				s.view.Observe(func(time.Time, *cluster.ClusterStatus) { s.redelivery.tracker.SetLeadersKnowRQ(false) })
-			}
-			time.Sleep(3 * time.Second)
-			test(r)
-		})
-	})
+	withRack(t, 3, func(cfg *Config) { cfg.Redeliver, _ = redeliver.ParsePatterns("rq:queue:*") }, test)
 }
 
 func TestJobOfRQ2WithOneQueueSurvivesALostReply(t *testing.T) {

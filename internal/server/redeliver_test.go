@@ -198,33 +198,6 @@ func TestJobSurvivesAnyNumberOfClientsThatTimeOut(t *testing.T) {
 	})
 }
 
-func TestQueuesAreNotProtectedBelowTheirLevel(t *testing.T) {
-	t.Parallel()
-	held := func(cfg *Config) {
-		protectQueues(cfg)
-		cfg.MaxLevel = keyspace.LevelDeliveries - 1
-	}
-	withRack(t, 3, held, func(r *rack) {
-		r.roles()[1].dial("RPUSH queue:a a b").send("LPOP queue:a").gets("a")
-		r.wantNoDeliveries()
-		if !strings.Contains(r.log.String(), "not protected yet") {
-			r.t.Error("no node has warned")
-		}
-		for _, m := range r.machines {
-			m.stop()
-			m.change = protectQueues
-			m.start()
-			r.awaitWhole()
-		}
-		time.Sleep(5 * time.Second)
-		unread := r.roles()[1].dial().send("LPOP queue:a")
-		r.await("the pop has run", func() bool { return r.leader().do("LLEN queue:a") == ":0" })
-		_ = unread.Close()
-		time.Sleep(jobsAreBack)
-		r.wantList(0, "queue:a", "b")
-	})
-}
-
 // popAll lets workers at a machine pop jobs during an event, and then takes what is left.
 func (r *rack) popAll(at *rackMachine, workers int, event func()) (lost, repeated int) {
 	return r.popAllFrom(listQueue, at, workers, event)

@@ -52,7 +52,6 @@ func TestReadErrorReachesNoClient(t *testing.T) {
 	}{
 		{0, 0, "GET precious", "a-precious-value"},
 		{0, 1, "APPEND precious !", ":17"},
-		{0, 0, "HSET hash field value", ":1"}, // it needs the feature level, which is in that segment
 		{1, 1, "MGET first precious", "a-precious-value"},
 	} {
 		for _, length := range []time.Duration{time.Second / 2, time.Hour} {

@@ -5,14 +5,22 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/downgrade"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
-// withUpgradedRack runs a test on a cluster of an earlier level whose nodes have just been upgraded.
-// restart changes the version of a node.
-func withUpgradedRack(t *testing.T, nodes, level int, test func(r *rack, restart func(m *rackMachine, maxLevel int))) {
-	withRack(t, nodes, func(cfg *Config) { cfg.MaxLevel = level }, func(r *rack) {
+// makeNew treats a command as one that the last release lacks. The test must not be parallel.
+func makeNew(t *testing.T, name string) {
+	spec, _ := command.Find([]byte(name))
+	spec.Level = keyspace.KnownLevel
+	t.Cleanup(func() { spec.Level = 0 })
+}
+
+// withUpgradedRack runs a test on a cluster of the last release whose nodes have just been
+// upgraded. restart changes the version of a node.
+func withUpgradedRack(t *testing.T, nodes int, test func(r *rack, restart func(m *rackMachine, maxLevel int))) {
+	withRack(t, nodes, func(cfg *Config) { cfg.MaxLevel = keyspace.FloorLevel }, func(r *rack) {
 		restart := func(m *rackMachine, maxLevel int) {
 			m.stop()
 			m.change = func(cfg *Config) { cfg.MaxLevel = maxLevel }
@@ -48,10 +56,10 @@ func (r *rack) wantDowngradeWindowClosed(because string) {
 
 func TestOldCommandsKeepTheDowngradeWindowOpen(t *testing.T) {
 	t.Parallel()
-	withUpgradedRack(t, 3, keyspace.LevelEtcd, func(r *rack, _ func(*rackMachine, int)) {
+	withUpgradedRack(t, 3, func(r *rack, _ func(*rackMachine, int)) {
 		for _, m := range r.machines {
 			for line, want := range map[string]string{
-				"PFCOUNT none": ":0", "FUNCTION FLUSH": "+OK", "FCALL f 0": "-ERR Function not found", "SETBIT long 2000000 0": ":0",
+				"PFCOUNT none": ":0", "ACL SETUSER app -msetex -raftcask|finalize": "+OK", "FUNCTION FLUSH": "+OK", "FCALL f 0": "-ERR Function not found", "SETBIT long 2000000 0": ":0",
 				`EVAL "return redis.call('hset', 'h', 'f', 'v') * 0" 0`: ":0",
 			} {
 				if got := m.do(line); got != want {
@@ -60,14 +68,14 @@ func TestOldCommandsKeepTheDowngradeWindowOpen(t *testing.T) {
 			}
 		}
 		r.work()
-		if level := r.leader().node().Group().Level(); level != keyspace.LevelEtcd {
+		if level := r.leader().node().Group().Level(); level != keyspace.FloorLevel {
 			r.t.Errorf("the level has risen to %d", level)
 		}
 	})
 }
 
 func TestFirstCommandThatNeedsTheLevelWorks(t *testing.T) {
-	t.Parallel()
+	makeNew(t, "msetex")
 	const counts = `EVAL "local n = redis.call('incr', 'runs') redis.call('msetex', 1, 'k', 'v') return n" 0`
 	for name, c := range map[string]struct {
 		role                int
@@ -81,7 +89,7 @@ func TestFirstCommandThatNeedsTheLevelWorks(t *testing.T) {
 		"the operator":           {1, "RAFTCASK FINALIZE", "a downgrade to an earlier version is not possible", `finalize\" needs it`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withUpgradedRack(t, 3, keyspace.LevelPreferredZone, func(r *rack, _ func(*rackMachine, int)) {
+			withUpgradedRack(t, 3, func(r *rack, _ func(*rackMachine, int)) {
 				if got := r.roles()[c.role].do(c.line); !strings.Contains(got, c.want) {
 					r.t.Errorf("got %s, want %s", got, c.want)
 				}
@@ -92,8 +100,8 @@ func TestFirstCommandThatNeedsTheLevelWorks(t *testing.T) {
 }
 
 func TestFirstScriptThatNeedsTheLevelWorksWithoutLeaderWait(t *testing.T) {
-	t.Parallel()
-	withUpgradedRack(t, 3, keyspace.LevelPreferredZone, func(r *rack, _ func(*rackMachine, int)) {
+	makeNew(t, "msetex")
+	withUpgradedRack(t, 3, func(r *rack, _ func(*rackMachine, int)) {
 		follower := r.roles()[1]
 		follower.stop()
 		follower.change = func(cfg *Config) { cfg.LeaderWait = 0 }
@@ -106,27 +114,9 @@ func TestFirstScriptThatNeedsTheLevelWorksWithoutLeaderWait(t *testing.T) {
 	})
 }
 
-// Release 0.7 switches a user off if a rule names a command that it does not know.
-func TestRuleAboutFinalizeLocksNobodyOutAfterARollback(t *testing.T) {
-	t.Parallel()
-	withUpgradedRack(t, 3, keyspace.LevelFinalizeRules-1, func(r *rack, _ func(*rackMachine, int)) {
-		const line = "ACL SETUSER ops on nopass +@all -RAFTCASK|FINALIZE"
-		m := r.roles()[1]
-		if got := m.do(line); !strings.Contains(got, "a downgrade is still possible") {
-			r.t.Errorf("while the way back is open: %s", got)
-		}
-		r.work()
-		r.downgradeUntil()
-		m.do("RAFTCASK FINALIZE")
-		if got := m.do(line); got != "+OK" {
-			r.t.Errorf("afterwards: %s", got)
-		}
-	})
-}
-
 func TestRefusedCommandDoesNotCloseTheDowngradeWindowLater(t *testing.T) {
-	t.Parallel()
-	withUpgradedRack(t, 3, keyspace.LevelPreferredZone, func(r *rack, _ func(*rackMachine, int)) {
+	makeNew(t, "msetex")
+	withUpgradedRack(t, 3, func(r *rack, _ func(*rackMachine, int)) {
 		roles := r.roles()
 		roles[2].stop()
 		for _, line := range []string{"MSETEX 1 k v", "RAFTCASK FINALIZE"} {
@@ -134,7 +124,7 @@ func TestRefusedCommandDoesNotCloseTheDowngradeWindowLater(t *testing.T) {
 				r.t.Errorf("%s: %s", line, got)
 			}
 		}
-		if got := roles[1].do(`EVAL "return redis.call('msetex', 1, 'k', 'v')" 0`); !strings.Contains(got, "needs feature level 5") {
+		if got := roles[1].do(`EVAL "return redis.call('msetex', 1, 'k', 'v')" 0`); !strings.Contains(got, "MSETEX needs feature level") {
 			r.t.Errorf("a script: %s", got)
 		}
 		roles[2].start()
@@ -147,7 +137,7 @@ func TestRefusedCommandDoesNotCloseTheDowngradeWindowLater(t *testing.T) {
 func TestDowngradeWindowLastsForAWeekAfterTheLastUpgrade(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{1, 3} {
-		withUpgradedRack(t, nodes, keyspace.KnownLevel-1, func(r *rack, restart func(*rackMachine, int)) {
+		withUpgradedRack(t, nodes, func(r *rack, restart func(*rackMachine, int)) {
 			want := func(when string, upgraded time.Time) {
 				r.t.Helper()
 				if left := r.downgradeUntil().Sub(upgraded); (left - downgrade.Time).Abs() > 10*time.Second {

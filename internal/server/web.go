@@ -9,6 +9,7 @@ import (
 	"github.com/raftcask/raftcask/internal/api/web"
 	"github.com/raftcask/raftcask/internal/server/admin/doctor"
 	"github.com/raftcask/raftcask/internal/sys/network"
+	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
 
 // openRoutes returns the routes of the HTTP port that run commands, or nil if they are switched off.
@@ -29,7 +30,7 @@ func (s *Server) openRoutes() *web.Router {
 	d := web.New(cfg)
 	console.Mount(d, console.Config{
 		Node: s.cfg.ID, Clients: s.resp.ClientLines,
-		Redelivery: func() console.Redelivery { return console.Redelivery(doctor.RedeliveryOf(s.view.Latest().Nodes)) },
+		Queues: func() []vitals.Queue { return doctor.QueuesOf(s.view.Latest().Nodes) },
 	})
 	consul.Mount(d, consul.Config{
 		Node: s.cfg.ID, MaxValueBytes: s.cfg.Engine.MaxValueBytes, Members: s.peerAddrs, Feed: s.dispatcher.Feed, Ready: s.ready,

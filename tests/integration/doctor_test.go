@@ -64,17 +64,6 @@ func TestDoctorChecksEveryNodeThroughOne(t *testing.T) {
 		"action nodes [n2 n3] does not answer", "action certificates [n1]", "unknown backup")
 }
 
-// TestDoctorDuringAnUpgrade: an old node drops the vitals of a new one from its answer.
-func TestDoctorDuringAnUpgrade(t *testing.T) {
-	t.Parallel()
-	c := startOldCluster(t)
-	upgraded := c.Follower()
-	old := c.Others(upgraded)
-	changeProgram(t, c, upgraded, "")
-	awaitFindings(t, []string{"doctor", "--addr", old[0].Resp}, "ok majority", "ok clients [] ",
-		fmt.Sprintf("unknown nodes [%s %s]", old[0].ID, old[1].ID), "action versions", "note versions [] the feature level is 0")
-}
-
 func TestDoctorNamesAClientThatIsKnownToHang(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)

@@ -48,28 +48,6 @@ func TestFollowersAnswerReadsThemselves(t *testing.T) {
 	}
 }
 
-func TestBelowTheLevelFollowersForwardAsBefore(t *testing.T) {
-	t.Parallel()
-	c := harness.StartCluster(t, 3, "--max-level", "0")
-	follower := c.Follower()
-	if n, err := harness.OpenSDK(t, []string{follower.Resp}).Incr(t.Context(), "n"); n != 1 || err != nil {
-		t.Fatalf("the SDK's INCR: %d, %v", n, err)
-	}
-	if got := fmt.Sprint(follower.Ask("INCR", "n"), follower.Ask("GET", "n"), follower.Ask("KEYS", "*")); got != "22[n]" {
-		t.Errorf("INCR, GET and KEYS: %s", got)
-	}
-	if got := fmt.Sprint(follower.Ask("ONCE", "s", "1", "INCR", "n")); !strings.Contains(got, "needs feature level 1") {
-		t.Errorf("ONCE: %s", got)
-	}
-	reader := harness.DialRedis(t, follower.Resp)
-	for range 200 { // at any level, a follower leaves its first reads to the leader
-		reader.Do("GET", "n")
-	}
-	if messages, _ := follower.Metric("raftcask_forward_messages_total"); messages > 0 || readsAt(follower) > 0 {
-		t.Errorf("%v messages with receipts, %v reads on the follower", messages, readsAt(follower))
-	}
-}
-
 // farConn is a connection to a node far away.
 type farConn struct{ net.Conn }
 

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 )
 
@@ -223,13 +224,20 @@ func TestNodeThatReturnsFirstElsewhereLosesNothing(t *testing.T) {
 // the cluster a second time, without the writes that n1 and n3 had acknowledged.
 func TestEmptiedFounderDoesNotFoundTheClusterAgain(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, 3, "--max-level", "2") // from level 3 on, n1 would notice that the test sets n2 back
+	c := harness.StartCluster(t, 3)
 	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	n2.Kill()
 	forgetThatItWasFounded(n2)
 	c.MustWrite("k", 20, n1, n3)
 	n3.Kill()
 	n3.RemoveData()
+	n1.Kill()
+	for _, n := range []*harness.Node{n1, n2} { // or they would notice that the test has set n2 back
+		if err := os.RemoveAll(filepath.Join(n.Data, datadir.WatermarksFile)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	n1.Start()
 	n3.Start()
 	n2.Start()
 	awaitCluster(n2)

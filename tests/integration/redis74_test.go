@@ -1,6 +1,6 @@
 package integration
 
-// This file tests what feature level 3 adds to the commands of Redis.
+// This file tests functions, and other commands that Redis 7 has brought.
 
 import (
 	"fmt"
@@ -77,26 +77,6 @@ func TestClientsAreFoundThroughAnyNode(t *testing.T) {
 	}
 	talk(t, here, "SET k v", "OK", "WAITAOF 1 2 0", "[1 2]", "WAITAOF 2 0 0", "ERR value is out of range, value must between 0 and 1",
 		"WAITAOF 0 -1 0", "ERR value is out of range, must be positive", "WAITAOF 0 0 -1", "ERR timeout is negative")
-}
-
-func TestFunctionsAnswerAsBeforeUntilTheLevelHasRisen(t *testing.T) {
-	t.Parallel()
-	c := harness.StartCluster(t, 1, "--max-level", "2")
-	awaitReply(t, c.Nodes[0], "INFO raft", "raft_feature_level:2")
-	talk(t, harness.DialRedis(t, c.Nodes[0].Resp), "FUNCTION FLUSH", "OK", "FUNCTION LIST", "[]", "FCALL f 0", "ERR Function not found",
-		"FUNCTION LOAD x", "ERR not applied: FUNCTION|LOAD needs feature level 3…", "HEXPIRE h 1 FIELDS 1 f", "ERR not applied: HEXPIRE needs feature level 3…",
-		"MULTI", "OK", "SET k v", "QUEUED", "FUNCTION LIST", "QUEUED", "GET k", "QUEUED", "EXEC", "[OK [] v]")
-}
-
-// A node of 0.6 would switch that user off, also after a rollback.
-func TestRuleThatAnOldNodeCannotReadWaitsForTheLevel(t *testing.T) {
-	t.Parallel()
-	const refused = "ERR not applied: MSETEX needs feature level 5…"
-	old := harness.StartCluster(t, 1, "--max-level", "4").Nodes[0]
-	awaitReply(t, old, "INFO raft", "raft_feature_level:4")
-	talk(t, harness.DialRedis(t, old.Resp), "ACL SETUSER app on +@all -MSETEX", refused, "ACL SETUSER app +msetex|1", refused,
-		"ACL USERS", "[default]", "ACL SETUSER -msetex on ~msetex +@all -hsetex -xdelex", "OK")
-	talk(t, harness.DialRedis(t, harness.StartCluster(t, 1).Nodes[0].Resp), "ACL SETUSER app on +@all -msetex", "OK")
 }
 
 func TestImportCopiesLibraries(t *testing.T) {

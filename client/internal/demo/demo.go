@@ -16,14 +16,12 @@ import (
 	"github.com/raftcask/raftcask/internal/command/commandtest"
 	"github.com/raftcask/raftcask/internal/command/describe"
 	"github.com/raftcask/raftcask/internal/command/eval"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // Start starts a server that lives as long as the process, and returns its address.
 func Start() string {
 	mem := commandtest.New()
 	mem.Scripts = eval.New(eval.Limits{Time: time.Minute})
-	_ = mem.Put(keyspace.Level, []byte("1"), 0) // it fails only for a long value
 	srv, err := resp.Listen(resp.Config{Addr: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler)}, backend{mem})
 	if err != nil {
 		panic(err) // examples have no testing.T

@@ -22,6 +22,7 @@ import (
 	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/command/commandtest"
 	"github.com/raftcask/raftcask/internal/command/describe"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/rig"
 )
 
@@ -103,10 +104,14 @@ func (c *cluster) keys() map[string]string {
 			found[name] = string(value)
 		}
 		if cursor == 0 {
+			delete(found, string(keyspace.Level))
 			return found
 		}
 	}
 }
+
+// Len counts the keys of clients.
+func (c *cluster) Len() int { return len(c.keys()) }
 
 // run runs import or verify as the shell does.
 func (c *cluster) run(ctx context.Context, t *testing.T, args ...string) (code int, sum summary, stderr string) {

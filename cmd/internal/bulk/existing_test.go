@@ -12,13 +12,11 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/acl"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // clusterAfter returns a cluster that has run some commands.
 func clusterAfter(t *testing.T, lines ...string) *cluster {
 	c := newCluster(t)
-	_ = c.Put(keyspace.Level, keyspace.FormatLevel(keyspace.KnownLevel), 0) // it fails only for a long value
 	for _, line := range lines {
 		c.answer(t, line)
 	}
@@ -98,7 +96,6 @@ func TestWhatIsLeftOutFailsTheImportUnlessItIsExcluded(t *testing.T) {
 			for pattern, want := range map[string]int{"other*": cli.ExitFailed, "out*": cli.ExitDone} {
 				code, _, stderr := c.run(t.Context(), t, verb, source, "--prefix", "p/", "--exclude", pattern)
 				keys := c.keys()
-				delete(keys, string(keyspace.Level))
 				if code != want || !maps.Equal(keys, map[string]string{"p/k": "v"}) {
 					t.Errorf("%s of %s without %s: exit code %d, %q, %s", verb, name, pattern, code, keys, stderr)
 				}

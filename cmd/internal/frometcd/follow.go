@@ -33,8 +33,6 @@ const (
 	storePause = 25 * time.Millisecond
 	// readyLag is the lag below which a move is ready.
 	readyLag = time.Second
-	// levelTime is how long a new cluster may take to raise its feature level.
-	levelTime = 5 * time.Second
 	// maxCopies ends a move that has begun so often without getting ready.
 	maxCopies = 4
 	// recentRevisions is how much history a move copies unless it is asked for all. For each 1,000
@@ -98,7 +96,7 @@ func Follow(cmd *cobra.Command, flags *Flags, url string, to *cli.Connection) er
 
 // persist repeats attempt until the move is over, or a repetition cannot help.
 func (m *move) persist(ctx context.Context) error {
-	began, said := time.Now(), ""
+	said := ""
 	for err := m.attempt(ctx); err != nil; {
 		source, inSource := errors.AsType[*sourceError](err)
 		compacted := errors.Is(err, rpctypes.ErrGRPCCompacted)
@@ -122,8 +120,6 @@ func (m *move) persist(ctx context.Context) error {
 			m.shown.Say("%v; the copy begins again", err)
 		case inSource && status.Code(source.cause) == codes.ResourceExhausted && !m.fragments:
 			m.fragments = true
-		case refused(err, mvcc.ErrFollowLevel) && time.Since(began) < levelTime:
-		case refused(err, mvcc.ErrGapLevel) && time.Since(began) < levelTime:
 		case isTooLarge && m.wasReady && m.stopped == 0:
 			waiting()
 			m.awaitReplaced(ctx, tooLarge)
@@ -157,9 +153,6 @@ func (m *move) attempt(ctx context.Context) error {
 	m.stopped = 0
 	m.etcd.learnMembers(ctx)
 	p, err := m.resume(ctx)
-	if err == nil && m.excluded.Any() {
-		err = m.cutHistory(ctx, 0)
-	}
 	if err == nil {
 		err = m.readLimit(ctx)
 	}
@@ -186,9 +179,7 @@ func (m *move) attempt(ctx context.Context) error {
 func (m *move) resume(ctx context.Context) (p mvcc.Progress, _ error) {
 	m.id = newImportID()
 	found, err := m.ask(ctx, &mvcc.Request{Verb: mvcc.ResumeImport, Import: m.id})
-	if refused(err, mvcc.ErrMalformed) { // by a node of an earlier release
-		return p, mvcc.ErrFollowLevel
-	} else if err != nil {
+	if err != nil {
 		return p, err
 	}
 	if found.Succeeded && !m.useless {

@@ -282,10 +282,7 @@ func (b *batch) restartLeases(ctx context.Context, grace time.Duration) error {
 		for _, lease := range some {
 			r.Then = append(r.Then, mvcc.Request{Verb: mvcc.Renew, Lease: lease[0], Left: secondsLeft(lease[1], grace)})
 		}
-		_, err := b.ask(ctx, r)
-		if refused(err, mvcc.ErrMalformed) { // release 0.4 leads
-			return nil
-		} else if err != nil {
+		if _, err := b.ask(ctx, r); err != nil {
 			return err
 		}
 	}

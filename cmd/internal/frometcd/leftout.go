@@ -122,14 +122,9 @@ func (m *move) awaitReplaced(ctx context.Context, e *tooLargeError) {
 	}
 }
 
-// cutHistory makes the cluster's history begin at a revision or later. With 0, it only checks that
-// the cluster can leave something out.
+// cutHistory makes the cluster's history begin at a revision or later.
 func (m *move) cutHistory(ctx context.Context, revision int64) error {
 	_, err := m.ask(ctx, &mvcc.Request{Verb: mvcc.CutHistory, Import: m.id, Revision: revision})
-	unknown := mvcc.Error(fmt.Sprintf("unknown request %d", mvcc.CutHistory))
-	if refused(err, unknown) || refused(err, mvcc.ErrMalformed) { // by a node of an earlier release
-		return mvcc.ErrGapLevel
-	}
 	if err == nil {
 		m.cut = max(m.cut, revision)
 	}

@@ -20,7 +20,6 @@ import (
 	redis "github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/command/eval"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // interruptingLeader carries out some writes. Then it interrupts the command, and takes no more.
@@ -101,7 +100,6 @@ func outline(s *side) map[string]string {
 
 func sideAfter(t *testing.T, lines ...string) *side {
 	s := newSide()
-	_ = s.Put(keyspace.Level, keyspace.FormatLevel(keyspace.KnownLevel), 0) // it fails only for a long value
 	s.Scripts = eval.New(eval.Limits{})
 	for _, line := range lines {
 		var args []any

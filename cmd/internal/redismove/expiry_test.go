@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/cmd/internal/cli"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
@@ -13,7 +12,6 @@ import (
 func sideWith(t *testing.T, lines string) *side {
 	t.Helper()
 	s := newSide()
-	_ = s.Put(keyspace.Level, []byte("3"), 0) // it fails only for a long value
 	for line := range strings.SplitSeq(lines, ";") {
 		var args []any
 		for word := range strings.FieldsSeq(line) {

@@ -14,7 +14,6 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	redis "github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/commandtest"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
@@ -26,7 +25,6 @@ type side struct {
 
 func newSide() *side {
 	s := &side{Memory: commandtest.New(), play: func(string) (client.Result, bool) { return client.Result{}, false }}
-	_ = s.Put(keyspace.Level, []byte("1"), 0) // it fails only for a long value
 	return s
 }
 
@@ -113,13 +111,12 @@ func wantOnlyTheOldValue(t *testing.T, to *side) {
 
 func TestWhatCannotBeTakenIsNamed(t *testing.T) {
 	for want, answers := range map[string]map[string]any{
-		`the type "ReJSON-RL"`:  {"TYPE": "ReJSON-RL"},
-		"needs feature level 3": {"DUMP": "a form of Redis 7.4", "HPTTL": []any{int64(5000)}},
-		"NOPERM":                {"DUMP": "a form of Redis 7.4", "HPTTL": problem("NOPERM")},
-		"whether its fields":    {"DUMP": "\x18 of a server that has renamed HPTTL"},
-		"members that expire":   {"TYPE": "set", "DUMP": "\x18 a set of Valkey 10"},
-		"PTTL is no number":     {"PTTL": "soon"},
-		"has changed":           {"DUMP": problem("NOPERM"), "HSCAN": []any{"0", []any{}}},
+		`the type "ReJSON-RL"`: {"TYPE": "ReJSON-RL"},
+		"NOPERM":               {"DUMP": "a form of Redis 7.4", "HPTTL": problem("NOPERM")},
+		"whether its fields":   {"DUMP": "\x18 of a server that has renamed HPTTL", "HPTTL": problem("ERR unknown command")},
+		"members that expire":  {"TYPE": "set", "DUMP": "\x18 a set of Valkey 10"},
+		"PTTL is no number":    {"PTTL": "soon"},
+		"has changed":          {"DUMP": problem("NOPERM"), "HSCAN": []any{"0", []any{}}},
 	} {
 		from, to := newSide(), newSide()
 		from.do("HSET", "k", "f", "v")
@@ -135,9 +132,6 @@ func TestWhatCannotBeTakenIsNamed(t *testing.T) {
 func TestFieldsKeepTheirTimes(t *testing.T) {
 	for way, answers := range map[string]map[string]any{"DUMP": nil, "pages": {"DUMP": problem("NOPERM")}} {
 		from, to := newSide(), newSide()
-		for _, s := range []*side{from, to} {
-			_ = s.Put(keyspace.Level, []byte("3"), 0) // it fails only for a long value
-		}
 		from.do("HSET", "k", "soon", 1, "late", 2, "never", 3)
 		from.do("HEXPIRE", "k", 1000, "FIELDS", 1, "soon")
 		from.do("HEXPIRE", "k", 9000, "FIELDS", 1, "late")

@@ -44,6 +44,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/internal/api/web"
+	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
 
 // Config has what the console needs besides the router.
@@ -52,8 +53,8 @@ type Config struct {
 	Node string
 	// Clients returns at most n lines of CLIENT LIST, and the number of all clients.
 	Clients func(n int) (lines []string, all int)
-	// Redelivery must not wait for other nodes.
-	Redelivery func() Redelivery
+	// Queues returns what all nodes report about job queues. It must not wait for other nodes.
+	Queues func() []vitals.Queue
 }
 
 // Mount adds the routes of the package comment.

@@ -5,20 +5,12 @@ import (
 	"strconv"
 
 	"github.com/raftcask/raftcask/internal/api/web"
-	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
-
-// Redelivery is what all nodes report about job queues.
-type Redelivery struct {
-	Queues []vitals.Queue
-	NotYet bool // a node has --redeliver, and the feature level is too low for it
-}
 
 // deliveries answers with the reports about the queues that the user may list.
 func (c *Config) deliveries(v *web.Request) {
-	r := c.Redelivery()
 	queues := []map[string]any{}
-	for _, q := range r.Queues {
+	for _, q := range c.Queues() {
 		selectable := q.DB == 0 || v.Client.May(web.Args("select", strconv.Itoa(q.DB)))
 		if selectable && v.Client.May(web.Args("raftcask", "queues", string(q.Key), "1")) {
 			queues = append(queues, map[string]any{
@@ -26,5 +18,5 @@ func (c *Config) deliveries(v *web.Request) {
 			})
 		}
 	}
-	v.JSON(http.StatusOK, map[string]any{"queues": queues, "not_yet": r.NotYet})
+	v.JSON(http.StatusOK, map[string]any{"queues": queues})
 }

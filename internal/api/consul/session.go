@@ -193,13 +193,12 @@ func (r *request) querySessions(leaveOut func(session) bool, words ...string) {
 
 // readSessions runs CONSUL SESSION or SESSIONS. If it returns no view, it has sent an error.
 func (r *request) readSessions(args [][]byte) ([]session, *view) {
-	before := r.cfg.Feed().Applied()
 	reply, ok := r.read(args...)
 	if !ok {
 		return nil, nil
 	}
 	found := command.ParseConsulSessions(&reply)
-	v := &view{scope: sessionScope, revision: cmp.Or(found.Revision, before)}
+	v := &view{scope: sessionScope, revision: found.Revision}
 	if found.Index != 0 {
 		v.add(sessionScope.name, found.Index)
 	}

@@ -188,13 +188,6 @@ func (c *session) hello(args [][]byte) {
 	}
 	if bad != nil {
 		c.reply(*bad)
-		if c.client.FailFast && bad.Outcome() == command.OutcomeNoLeader {
-			// Up to release 0.9, the SDK ignores that reply, and would go on without its login. It
-			// does report an ERR for the next command of its greeting, and dials again.
-			_, reason, _ := strings.Cut(bad.Text(), " ")
-			c.reply(command.Err("ERR " + reason))
-			c.quit = true
-		}
 		return
 	}
 	if c.reserved.Load() && (name != commandLine || !c.client.Administers()) {

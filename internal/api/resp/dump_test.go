@@ -11,7 +11,7 @@ import (
 // TestPayloadsMoveBetweenRedisAndUs restores each side's DUMP on the other side, for every type in
 // its compact and its large encodings. Redis checks our payloads as deeply as it can.
 func TestPayloadsMoveBetweenRedisAndUs(t *testing.T) {
-	p := &pair{theirs: dialAddr(t, startRedis(t)), ours: dial(t, start(t, Config{}, newFakeAtLevel(t, 1))), proto: "2"}
+	p := &pair{theirs: dialAddr(t, startRedis(t)), ours: dial(t, start(t, Config{}, newFakeWithScripts())), proto: "2"}
 	ask := func(c *client, args ...string) string {
 		c.send(encode(args...))
 		return c.next()

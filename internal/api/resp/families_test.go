@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/internal/command/eval"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // family describes the commands of one type.
@@ -138,7 +137,7 @@ func (f *family) command(d *draw) []string {
 // compareFamily sends the same commands to a real redis-server and to ours, in RESP2 and RESP3, on
 // collections of several sizes.
 func compareFamily(t *testing.T, f family) {
-	p := &pair{theirs: dialAddr(t, startRedis(t)), ours: dial(t, start(t, Config{}, comparedBackend(t, keyspace.KnownLevel)))}
+	p := &pair{theirs: dialAddr(t, startRedis(t)), ours: dial(t, start(t, Config{}, comparedBackend(t)))}
 	seed, end := comparison(t)
 	d := &draw{Rand: rand.New(rand.NewPCG(seed, 2))}
 	sizes := []int{2, 5, 5, 10, 60, 60, 800} // the largest trees have three levels
@@ -150,13 +149,10 @@ func compareFamily(t *testing.T, f family) {
 	}
 }
 
-// newFakeAtLevel is newFake for a cluster with scripts that has reached a feature level.
-func newFakeAtLevel(t testing.TB, level int) *fakeBackend {
+// newFakeWithScripts is newFake for a cluster with scripts.
+func newFakeWithScripts() *fakeBackend {
 	f := newFake()
 	f.mem.Scripts = eval.New(eval.Limits{Time: time.Minute})
-	if err := f.mem.Put(keyspace.Level, []byte(strconv.Itoa(level)), 0); err != nil {
-		t.Fatal(err)
-	}
 	return f
 }
 

@@ -51,7 +51,7 @@ func newSource(t *testing.T, redis *client, seed uint64) *source {
 	docs := describe.Commands("command|docs", make([][]byte, 2)).Elems()
 	for i := 0; i < len(docs); i += 2 {
 		name := string(docs[i].Bytes())
-		if spec, _ := command.Find([]byte(name)); spec.Level > 0 || spec.Group == "stream" { // see compareFamily
+		if spec, _ := command.Find([]byte(name)); slices.Contains(groupsApart, spec.Group) || slices.Contains(commandsApart, name) {
 			continue
 		}
 		if !slices.Contains(incomparable, name) && !slices.Contains(newCommands, name) {
@@ -61,6 +61,12 @@ func newSource(t *testing.T, redis *client, seed uint64) *source {
 	}
 	return s
 }
+
+// These have tests of their own, such as compareFamily.
+var (
+	groupsApart   = strings.Fields("hash list set sorted-set stream geo hyperloglog pubsub")
+	commandsApart = strings.Fields("changes delprefix move once range sort sort_ro")
+)
 
 func field(m command.Reply, name string) command.Reply {
 	for i, elems := 0, m.Elems(); i < len(elems); i += 2 {

@@ -68,7 +68,7 @@ func TestHyperLogLogsAnswerAsInRedis(t *testing.T) {
 }
 
 func TestHyperLogLogsMoveBetweenRedisAndHere(t *testing.T) {
-	theirs, ours := dialAddr(t, startRedis(t)), dial(t, start(t, Config{}, newFakeAtLevel(t, 2)))
+	theirs, ours := dialAddr(t, startRedis(t)), dial(t, start(t, Config{}, newFakeWithScripts()))
 	do := func(c *client, args ...string) string {
 		c.send(encode(args...))
 		return c.next()

@@ -7,17 +7,12 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // TestHabitsOfRedisThatLibrariesRelyOn compares bytes, because some of these replies are no valid
 // RESP.
 func TestHabitsOfRedisThatLibrariesRelyOn(t *testing.T) {
 	backend := newFake()
-	if err := backend.mem.Put(keyspace.Level, keyspace.FormatLevel(keyspace.KnownLevel), 0); err != nil {
-		t.Fatal(err)
-	}
 	theirs, ours := startRedis(t), start(t, Config{}, backend).Addr().String()
 	ranking := "ZADD ranking"
 	for i := range 128 {

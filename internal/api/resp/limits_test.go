@@ -7,7 +7,7 @@ import (
 )
 
 func TestTooManyKeysToWaitForOrPrefixesToTrackAreRefused(t *testing.T) {
-	c := dial(t, start(t, Config{}, newFakeAtLevel(t, 1)))
+	c := dial(t, start(t, Config{}, newFakeWithScripts()))
 	var keys strings.Builder
 	for i := range 16_384 {
 		fmt.Fprint(&keys, " ", i)

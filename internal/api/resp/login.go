@@ -76,8 +76,7 @@ func (c *session) handshake() error {
 
 // needsTLS is the answer to a client without TLS, and the SDK knows its words. redis-py takes
 // NOAUTH for a failure of the connection, and tries its next Sentinel. After ERR it would give up.
-// The SDK of 0.11 and earlier sends several commands at once, and knows only the second line.
-const needsTLS = "-NOAUTH this port needs TLS\r\n-ERR this port needs TLS\r\n"
+const needsTLS = "-NOAUTH this port needs TLS\r\n"
 
 // isAlert reports whether the client has ended the handshake with a reason, such as a certificate
 // that it does not trust.

@@ -40,11 +40,11 @@ func TestLongCommandsAnswerAsInRedis(t *testing.T) {
 }
 
 // comparedBackend returns the backend for a comparison with Redis.
-func comparedBackend(t *testing.T, level int) Backend {
+func comparedBackend(t *testing.T) Backend {
 	if os.Getenv(allLong) == "" {
-		return newFakeAtLevel(t, level)
+		return newFakeWithScripts()
 	}
-	g := newLoneGroup(t, level)
+	g := newLoneGroup(t)
 	t.Cleanup(func() {
 		if g.counters.LongCommands.Load() == 0 {
 			t.Error("no command was long")
@@ -76,7 +76,7 @@ type loneGroup struct {
 	counters propose.Counters
 }
 
-func newLoneGroup(t *testing.T, level int) *loneGroup {
+func newLoneGroup(t *testing.T) *loneGroup {
 	quiet := slog.New(slog.DiscardHandler)
 	store, err := engine.Open("cask", &engine.Options{Replicated: true, Ordered: true, FS: simdisk.NewMem(), Logger: quiet})
 	if err != nil {
@@ -93,7 +93,7 @@ func newLoneGroup(t *testing.T, level int) *loneGroup {
 		g.Shutdown(time.Minute)
 		_ = store.Close() // it is in memory
 	})
-	raise := func(tx *propose.Tx, _ int) { _ = tx.Put(keyspace.Level, keyspace.FormatLevel(level), 0) }
+	raise := func(tx *propose.Tx, _ int) { _ = tx.Put(keyspace.Level, keyspace.FormatLevel(keyspace.KnownLevel), 0) }
 	if errs := g.Proposer.Propose(t.Context(), 1, 0, raise); errs != nil {
 		t.Fatal(errs)
 	}

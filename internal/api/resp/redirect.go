@@ -43,7 +43,7 @@ func (c *session) failFast() {
 	c.listener.FailFast.Store(true)
 }
 
-// sdkGreeting is a part of what the Go SDK of every release since 0.2 sends together with HELLO.
+// sdkGreeting is a part of what the Go SDK sends together with HELLO.
 var sdkGreeting = []byte("$6\r\nCLIENT\r\n$4\r\nCAPA\r\n$8\r\nFAREWELL\r\n")
 
 // noticeSDK looks for CLIENT CAPA FAREWELL behind a HELLO. The SDK says who it is only after its

@@ -39,7 +39,7 @@ func comparison(t *testing.T) (seed uint64, end time.Time) {
 // sockets, and compares the bytes of the replies.
 func TestSameRepliesAsRedis(t *testing.T) {
 	addr := startRedis(t)
-	srv := start(t, Config{}, comparedBackend(t, 1))
+	srv := start(t, Config{}, comparedBackend(t))
 	const least = 10_000
 	seed, end := comparison(t)
 	rng := newSource(t, dialAddr(t, addr), seed)
@@ -299,12 +299,5 @@ func TestValuesMoveBetweenRedisAndHere(t *testing.T) {
 				way[1].expect("+OK\r\n" + bulk(value))
 			}
 		}
-	}
-	theirs.send(encode("DEL", "k") + encode("LPUSH", "k", "a", "b") + encode("DUMP", "k"))
-	theirs.expect(":1\r\n:2\r\n")
-	_, dump, _ := strings.Cut(theirs.next(), "\r\n")
-	ours.send(encode("RESTORE", "k", "0", strings.TrimSuffix(dump, "\r\n"), "REPLACE"))
-	if got := ours.next(); !strings.Contains(got, "needs feature level 1") {
-		t.Errorf("RESTORE of a list at level 0: %q", got)
 	}
 }

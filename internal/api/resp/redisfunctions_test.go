@@ -10,7 +10,7 @@ import (
 // and on ours. Each server restores what the other one has dumped.
 func TestSameFunctionsAsRedis(t *testing.T) {
 	addr := startRedis(t)
-	srv := start(t, Config{}, comparedBackend(t, 3))
+	srv := start(t, Config{}, comparedBackend(t))
 	seed, _ := comparison(t)
 	rng := newSource(t, dialAddr(t, addr), seed)
 	payload := func(reply string) string {

@@ -10,7 +10,7 @@ import (
 // a few commands and library functions with random arguments, and returns their results.
 func TestSameScriptsAsRedis(t *testing.T) {
 	addr := startRedis(t)
-	srv := start(t, Config{}, comparedBackend(t, 1))
+	srv := start(t, Config{}, comparedBackend(t))
 	seed, _ := comparison(t)
 	rng := newSource(t, dialAddr(t, addr), seed)
 	for _, proto := range []string{"2", "3"} {

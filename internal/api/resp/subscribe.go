@@ -133,7 +133,7 @@ func (c *session) listen(r dispatch.Request, done func(channel []byte, added boo
 	isPattern := kind == pubsub.Pattern
 	defer c.endArrival()
 	if kind == pubsub.Shard || slices.ContainsFunc(channels, func(channel []byte) bool { return !note.ForSentinel(channel, isPattern) }) {
-		if refused := c.client.CheckListen(r); refused != nil {
+		if refused := c.client.CheckListen(); refused != nil {
 			return refused
 		}
 	}

@@ -65,7 +65,7 @@ func (c *session) clientTracking(r dispatch.Request) command.Reply {
 	if !c.client.MaySee(options.Prefixes) {
 		return command.Err("NOPERM No permissions to access all keys with a prefix")
 	}
-	if refused := c.client.CheckListen(r); refused != nil {
+	if refused := c.client.CheckListen(); refused != nil {
 		return *refused
 	}
 	if options.Broadcast {

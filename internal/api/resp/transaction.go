@@ -22,8 +22,6 @@ type transaction struct {
 	broken  bool               // a command was refused, so EXEC discards the others
 	queued  []dispatch.Request // including those about the connection or the node
 	watched map[string]command.Watched
-	// early has, by their places in queued, the replies that need no leader; see command.Spec.Early.
-	early map[int]*command.Reply
 	// db is the database at MULTI. A queued SELECT applies at once to the commands that are queued
 	// after it, but to the connection only when the transaction has run.
 	db     int
@@ -152,15 +150,9 @@ func (c *session) queue(r dispatch.Request) {
 		return
 	}
 	if spec.Class.Data() {
-		switch refused := c.client.Check(r); {
-		case refused == nil:
-		case c.client.Early(r) == nil, c.tx.mode != command.TxPlain && refused.IsErr():
+		if refused := c.client.Check(r); refused != nil {
 			c.refuse(*refused)
 			return
-		case c.tx.early == nil:
-			c.tx.early = map[int]*command.Reply{len(c.tx.queued): refused}
-		default:
-			c.tx.early[len(c.tx.queued)] = refused
 		}
 	}
 	if spec.Name == "select" { // checked now, because the next commands depend on it
@@ -293,13 +285,8 @@ func (c *session) execute(exec dispatch.Request, tx *transaction) {
 		return
 	}
 	data := tx.queued
-	if tx.early != nil || slices.ContainsFunc(data, func(r dispatch.Request) bool { return !r.Spec().Class.Data() }) {
-		data = nil
-		for i, r := range tx.queued {
-			if tx.isForLeader(i) {
-				data = append(data, r)
-			}
-		}
+	if slices.ContainsFunc(data, isNotOnData) {
+		data = slices.DeleteFunc(slices.Clone(data), isNotOnData)
 	}
 	if tx.mode == command.TxPreview {
 		c.conclude(tx, len(data), c.preview(data))
@@ -352,16 +339,14 @@ func (c *session) conclude(tx *transaction, n int, reply command.Reply) {
 // placeOf returns the place in queued of the command that the leader knows by number i.
 func (t *transaction) placeOf(i int) int {
 	for place := 0; place <= i && place < len(t.queued); place++ {
-		if !t.isForLeader(place) {
+		if isNotOnData(t.queued[place]) {
 			i++
 		}
 	}
 	return i
 }
 
-func (t *transaction) isForLeader(place int) bool {
-	return t.queued[place].Spec().Class.Data() && t.early[place] == nil
-}
+func isNotOnData(r dispatch.Request) bool { return !r.Spec().Class.Data() }
 
 // final changes the reply to a refused EXEC that had watched keys. Otherwise client libraries could
 // send the transaction again without watching the keys, and overwrite what other clients have
@@ -380,11 +365,7 @@ func (c *session) complete(tx *transaction, data []command.Reply) {
 	replies, proto := make([]command.Reply, 0, len(queued)), 0
 	c.collected = size(data)
 	modes := map[int]replyMode{}
-	for i, r := range queued {
-		if early := tx.early[i]; early != nil {
-			replies = append(replies, *early)
-			continue
-		}
+	for _, r := range queued {
 		if r.Spec().Class.Data() {
 			replies, data = append(replies, data[0]), data[1:]
 			continue

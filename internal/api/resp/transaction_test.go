@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/internal/command"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch"
 )
 
@@ -104,20 +105,21 @@ func (r refusingSome) Exec(ctx context.Context, calls []command.Call) []command.
 	return r.fakeBackend.Exec(ctx, calls)
 }
 
-// levelUnknown is a node whose own data is at feature level 2, and whose leader is silent.
+// levelUnknown is a node whose own data is at the floor, and whose leader is silent.
 type levelUnknown struct{ dispatch.Backend }
 
-func (levelUnknown) NeedLevel(ctx context.Context, level int) error {
-	if level <= 2 {
-		return nil
-	}
+func (levelUnknown) NeedLevel(ctx context.Context, _ int) error {
 	<-ctx.Done()
 	return errors.New("no leader has answered")
 }
 
-// TestTransactionIsNotAppliedWithoutItsFunction: the cluster may have functions, although this node
-// cannot learn that. So the node must not answer for them, nor run the other commands alone.
-func TestTransactionIsNotAppliedWithoutItsFunction(t *testing.T) {
+// TestTransactionIsNotAppliedWithoutItsNewCommand: the cluster may have the command's level,
+// although this node cannot learn that. So the node must not deny that, nor run the other commands
+// alone.
+func TestTransactionIsNotAppliedWithoutItsNewCommand(t *testing.T) {
+	fcall, _ := command.Find([]byte("fcall"))
+	fcall.Level = keyspace.KnownLevel
+	t.Cleanup(func() { fcall.Level = 0 })
 	cfg := Config{Addr: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler)}
 	srv, err := ListenWith(cfg, dispatch.New(cfg.forDispatcher(), levelUnknown{dispatch.Adapt(newFake())}))
 	if err != nil {
@@ -126,7 +128,7 @@ func TestTransactionIsNotAppliedWithoutItsFunction(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- srv.Serve() }()
 	c := dial(t, srv)
-	c.send("MULTI\r\nFCALL debit 1 a\r\nSET b 1\r\nHLEN h\r\nFUNCTION FLUSH\r\nEXEC\r\nEXISTS b\r\n")
+	c.send("MULTI\r\nFCALL debit 1 a\r\nSET b 1\r\nHLEN h\r\nFCALL debit 1 b\r\nEXEC\r\nEXISTS b\r\n")
 	for i, want := range []string{"+OK", "no leader", "+QUEUED", "+QUEUED", "no leader", "-EXECABORT", ":0"} {
 		if got := c.next(); !strings.Contains(got, want) {
 			t.Errorf("reply %d is %q, want %q", i, got, want)

@@ -14,7 +14,6 @@ import (
 
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/acl"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch"
 )
 
@@ -34,9 +33,6 @@ func (e *leaderless) Exec(ctx context.Context, calls []command.Call) []command.R
 func startLeaderless(t *testing.T) (*Server, *leaderless) {
 	t.Helper()
 	e := &leaderless{fakeBackend: newFake()}
-	if err := e.mem.Put(keyspace.Level, keyspace.FormatLevel(1), 0); err != nil {
-		t.Fatal(err)
-	}
 	return startWith(t, Config{}, e, func(cfg *dispatch.Config) { cfg.LeaderWait = time.Hour }), e
 }
 

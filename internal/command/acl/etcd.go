@@ -1,8 +1,8 @@
 package acl
 
 // etcd's API has roles, which give rights on etcd's keys and on nothing else. They count besides
-// the rules of a user, unless a rule such as -etcd forbids the command by name. From feature level
-// 3 on, their lines follow those of the users. Names of roles and keys are escaped as in a URL:
+// the rules of a user, unless a rule such as -etcd forbids the command by name. Their lines follow
+// those of the users. Names of roles and keys are escaped as in a URL:
 //
 //	etcd auth on 7                       whether logins are enabled, and the number of changes
 //	etcd role app READ,%2Fa%2F,%2Fa0     a role with its permissions: access, key, end

@@ -8,7 +8,6 @@ import (
 	"sync"
 
 	"github.com/raftcask/raftcask/internal/command"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // rule allows or denies a command ("get"), one of its subcommands ("config|get") or a category
@@ -78,21 +77,15 @@ func (r rule) isNew() bool {
 	return !known && r.what[0] != '@'
 }
 
-// firstGuardedLevel is the first feature level for whose commands NeedsLevel answers.
-const firstGuardedLevel = 5
-
 // NeedsLevel returns the command that a word of ACL SETUSER names, if nodes below the feature level of
 // that command do not know the name. Such a node would switch the user off. Otherwise it returns nil.
 func NeedsLevel(word string) *command.Spec {
 	if !strings.HasPrefix(word, "+") && !strings.HasPrefix(word, "-") {
 		return nil
 	}
-	if what := strings.ToLower(word[1:]); what == "raftcask|finalize" { // it runs at any level
-		return &command.Spec{Name: what, Level: keyspace.LevelFinalizeRules}
-	}
 	name, _, _ := strings.Cut(word[1:], "|")
 	spec, found := command.Find([]byte(name))
-	if !found || spec.Level < firstGuardedLevel {
+	if !found || spec.Level == 0 {
 		return nil
 	}
 	if _, knownBefore := lacking()[spec.Name]; knownBefore {

@@ -127,7 +127,7 @@ func TestStoredUserBeyondALimitKeepsWorking(t *testing.T) {
 
 // A release switches a user off if a rule names a command that it does not know.
 func TestRulesAboutNewCommandsWaitForTheirLevel(t *testing.T) {
-	laterNames := strings.Fields("changes consul delprefix etcd lease once range") // of releases 0.3 and 0.4
+	laterNames := strings.Fields("changes consul delprefix etcd lease msetex once range") // of releases up to the last
 	for _, spec := range command.All() {
 		_, ofRedis := lacking()[spec.Name]
 		released := slices.Contains(firstNames(), spec.Name) || slices.Contains(laterNames, spec.Name)

@@ -49,9 +49,10 @@ type item struct {
 	kind     keyspace.Kind
 }
 
-// New returns an empty data set.
+// New returns an empty data set at the newest feature level.
 func New() *Memory {
-	m := &Memory{Clock: time.Now, seed: maphash.MakeSeed(), items: map[string]item{}, written: map[string]uint64{}}
+	items := map[string]item{string(keyspace.Level): {value: keyspace.FormatLevel(keyspace.KnownLevel)}}
+	m := &Memory{Clock: time.Now, seed: maphash.MakeSeed(), items: items, written: map[string]uint64{}}
 	m.env.Values = m
 	return m
 }

@@ -5,15 +5,11 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/internal/command/commandtest"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 func TestScriptsGetRedissAnswers(t *testing.T) {
 	mem := commandtest.New()
 	mem.Scripts = New(shipped)
-	if err := mem.Put(keyspace.Level, keyspace.FormatLevel(1), 0); err != nil {
-		t.Fatal(err)
-	}
 	do(mem, "SADD", "set", "c", "a", "b", "z", "q")
 	for script, want := range map[string]string{
 		"return table.concat(redis.call('sort','set','by','_'))":       `"abcqz"`,

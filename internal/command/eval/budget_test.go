@@ -234,13 +234,3 @@ func TestLongScriptIsCompiledBeforeItIsEvaluated(t *testing.T) {
 		t.Errorf("a script that was not compiled in time: %s", got)
 	}
 }
-
-func TestNumberOfLoadedScriptsIsLimited(t *testing.T) {
-	_, mem := newTest(shipped)
-	if err := mem.Put(command.ScriptsKey, []byte(lines(maxPacked+10_000, "\x07--@")[len(lines(10_000, "\x07--@")):]), 0); err != nil {
-		t.Fatal(err)
-	}
-	if got := do(mem, "SCRIPT", "LOAD", "return 1").Text(); !strings.Contains(got, "10000 scripts are loaded") {
-		t.Errorf("got %q", got)
-	}
-}

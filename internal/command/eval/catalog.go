@@ -65,7 +65,7 @@ type callable struct {
 }
 
 func (e *Engine) readCatalog(tx command.Tx) (catalog, error) {
-	return e.catalog.read(tx, keyspace.Libraries, func(value string) (catalog, error) {
+	return e.catalog.read(command.WithoutStrays(tx), keyspace.Libraries, func(value string) (catalog, error) {
 		var libraries []*library
 		if err := json.Unmarshal(bytesOf(value), &libraries); err != nil {
 			return catalog{}, fmt.Errorf("the list of libraries cannot be read: %w", err)
@@ -139,7 +139,7 @@ func (c catalog) store(tx command.Tx, libraries []*library) error {
 	case len(list) > maxCatalogBytes:
 		return fmt.Errorf("the names and descriptions of all functions would take more than %d bytes", maxCatalogBytes)
 	case len(libraries) == 0:
-		return tx.Delete(keyspace.Libraries)
+		return command.WithoutStrays(tx).Delete(keyspace.Libraries)
 	case slices.EqualFunc(c.libraries, libraries, same): // workers load their library at each start
 		return nil
 	}

@@ -14,18 +14,6 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
-func setLevel(t testing.TB, mem *commandtest.Memory, level int) {
-	if err := mem.Put(keyspace.Level, keyspace.FormatLevel(level), 0); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func newWithFunctions(t testing.TB, limits Limits) (*Engine, *commandtest.Memory) {
-	e, mem := newTest(limits)
-	setLevel(t, mem, 3)
-	return e, mem
-}
-
 // libraryOf returns a library with one function of the same name.
 func libraryOf(name, before, body string) string {
 	return fmt.Sprintf("#!lua name=%s\n%s\nredis.register_function('%[1]s', function(keys, args) %[3]s end)", name, before, body)
@@ -39,7 +27,7 @@ func wantReply(t *testing.T, mem *commandtest.Memory, want string, args ...strin
 }
 
 func TestScriptsOfValkeyCallServer(t *testing.T) {
-	_, mem := newWithFunctions(t, shipped)
+	_, mem := newTest(shipped)
 	wantReply(t, mem, "(integer) 1", "EVAL", "return server == redis and server.call('INCR', KEYS[1])", "1", "n")
 	wantReply(t, mem, "readonly table", "EVAL", "server.call = nil", "0")
 	wantReply(t, mem, "(integer) 7", "EVAL", "local server = 7 return server", "0")
@@ -50,7 +38,7 @@ func TestScriptsOfValkeyCallServer(t *testing.T) {
 }
 
 func TestFunctionAnswersAlikeOnEveryLeader(t *testing.T) {
-	_, mem := newWithFunctions(t, shipped)
+	_, mem := newTest(shipped)
 	do(mem, "FUNCTION", "LOAD", libraryOf("count", "local n, seen = 0, {}", "n = n + 1 seen[#seen + 1] = 1 return n + #seen"))
 	for i := range 4 {
 		if i == 2 {
@@ -68,7 +56,7 @@ func TestFunctionAnswersAlikeOnEveryLeader(t *testing.T) {
 }
 
 func TestFunctionsKeepToTheLimitsOfScripts(t *testing.T) {
-	_, mem := newWithFunctions(t, Limits{Time: 50 * time.Millisecond})
+	_, mem := newTest(Limits{Time: 50 * time.Millisecond})
 	wantReply(t, mem, "FUNCTION LOAD timeout", "FUNCTION", "LOAD", libraryOf("f", "while true do end", ""))
 	mem.Scripts = New(Limits{Time: time.Minute, MemoryBytes: 4 << 20})
 	wantReply(t, mem, "more memory", "FUNCTION", "LOAD", libraryOf("f", "local s = ('x'):rep(2^30)", ""))
@@ -84,7 +72,7 @@ func TestFunctionsKeepToTheLimitsOfScripts(t *testing.T) {
 }
 
 func TestOnlyFunctionKillStopsAFunction(t *testing.T) {
-	e, mem := newWithFunctions(t, Limits{Time: time.Minute})
+	e, mem := newTest(Limits{Time: time.Minute})
 	do(mem, "FUNCTION", "LOAD", libraryOf("spin", "", "while true do end"))
 	done := make(chan command.Reply)
 	go func() { done <- do(mem, "FCALL", "spin", "0", "x") }()
@@ -104,7 +92,7 @@ func TestOnlyFunctionKillStopsAFunction(t *testing.T) {
 }
 
 func TestNewLeaderCompilesALongLibraryBeforeItEvaluates(t *testing.T) {
-	_, mem := newWithFunctions(t, shipped)
+	_, mem := newTest(shipped)
 	do(mem, "FUNCTION", "LOAD", libraryOf("f", "--"+strings.Repeat("x", shortScriptBytes), "return 7"))
 	call := callOf("FCALL", "f", "0")
 	scripts := New(shipped).Compile(t.Context(), func() command.Tx { return mem }, []command.Call{call})
@@ -115,9 +103,9 @@ func TestNewLeaderCompilesALongLibraryBeforeItEvaluates(t *testing.T) {
 
 func TestLoadedScriptsNeverFillUp(t *testing.T) {
 	e, mem := newTest(shipped)
-	setLevel(t, mem, 2)
-	do(mem, "SCRIPT", "LOAD", "return 0") // as 0.4 stores it
-	setLevel(t, mem, 3)
+	if err := mem.Put(command.ScriptsKey, []byte("\x08return 0"), 0); err != nil { // as 0.4 stores it
+		t.Fatal(err)
+	}
 	do(mem, "SCRIPT", "LOAD", "return 1")
 	do(mem, "SCRIPT", "LOAD", "return 2")
 	mem.KeepEffects = true
@@ -152,7 +140,7 @@ func FuzzFunctionLoad(f *testing.F) {
 		f.Add(line)
 	}
 	f.Fuzz(func(t *testing.T, line string) {
-		_, mem := newWithFunctions(t, shipped)
+		_, mem := newTest(shipped)
 		if do(mem, "FUNCTION", "LOAD", line+"\nredis.register_function('f', function() end)").IsErr() {
 			return
 		}
@@ -160,4 +148,22 @@ func FuzzFunctionLoad(f *testing.F) {
 		wantReply(t, mem, "OK", "FUNCTION", "RESTORE", string(do(mem, "FUNCTION", "DUMP").Bytes()), "FLUSH")
 		wantReply(t, mem, list, "FUNCTION", "LIST", "WITHCODE")
 	})
+}
+
+func TestKeysOfClientsAtLevel0AreNoLibraries(t *testing.T) {
+	e, mem := newTest(shipped)
+	do(mem, "SCRIPT", "LOAD", "return 1")
+	do(mem, "FUNCTION", "LOAD", libraryOf("f", "", "return 1"))
+	if err := mem.Delete(keyspace.Level); err != nil { // the records become keys of clients
+		t.Fatal(err)
+	}
+	keys := mem.Len()
+	wantReply(t, mem, "(empty)", "FUNCTION", "LIST")
+	wantReply(t, mem, "Function not found", "FCALL", "f", "0")
+	loaded := e.Loaded(mem)
+	do(mem, "SCRIPT", "FLUSH")
+	do(mem, "FUNCTION", "FLUSH")
+	if loaded != 0 || mem.Len() != keys {
+		t.Errorf("%d scripts are counted, and %d of %d keys are left", loaded, mem.Len(), keys)
+	}
 }

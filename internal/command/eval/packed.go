@@ -1,24 +1,15 @@
 package eval
 
-// Below feature level 3, all loaded scripts are the value of command.ScriptsKey: for each one its
-// length, as a uvarint, and its source.
+// The scripts that releases before 0.5 have loaded are the value of command.ScriptsKey: for each
+// one its length, as a uvarint, and its source.
 
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"math"
-	"slices"
 	"sync/atomic"
 
 	"github.com/raftcask/raftcask/internal/command"
-)
-
-// maxPackedBytes and maxPacked limit these scripts, because each new one writes all of them again,
-// and the leader hashes them.
-const (
-	maxPackedBytes = 4 << 20
-	maxPacked      = 10_000
 )
 
 // packedScripts returns the scripts by their SHA1.
@@ -38,25 +29,6 @@ func parsePacked(rest string) (sources map[string]string, err error) {
 		rest = rest[w+int(n):]
 	}
 	return sources, nil
-}
-
-// pack adds a script.
-func (e *Engine) pack(tx command.Tx, source string) error {
-	const remedy = "until the cluster has reached feature level 3; SCRIPT FLUSH removes them"
-	sources, err := e.packedScripts(tx)
-	if err != nil {
-		return err
-	}
-	old, _, _, err := tx.Get(command.ScriptsKey)
-	switch {
-	case err != nil:
-		return err
-	case len(sources) >= maxPacked:
-		return fmt.Errorf("%d scripts are loaded, which is the limit %s", len(sources), remedy)
-	case len(old)+len(source) > maxPackedBytes:
-		return fmt.Errorf("the loaded scripts would take more than %d bytes together, which is the limit %s", maxPackedBytes, remedy)
-	}
-	return tx.Put(command.ScriptsKey, slices.Concat(old, binary.AppendUvarint(nil, uint64(len(source))), []byte(source)), 0)
 }
 
 // parsed keeps what the value of one key means, so that it is not parsed for each command. Nobody

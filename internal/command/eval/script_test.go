@@ -73,7 +73,7 @@ func TestScriptIsStoppedWhereverItIs(t *testing.T) {
 		if text := reply.Text(); !strings.HasPrefix(text, "ERR not applied: the script ") || !strings.Contains(text, want) {
 			t.Errorf("%s\n%.200s", source, reply)
 		}
-		if mem.Len() != 1 {
+		if mem.KeysByDatabase()[0] != 1 {
 			t.Errorf("%s: what it wrote is there", source)
 		}
 		e.limits.Time = shipped.Time
@@ -93,8 +93,8 @@ func TestScriptThatDeletesLongKeysStopsNoLeader(t *testing.T) {
 		do(mem, "SET", long+strconv.Itoa(i), "v")
 	}
 	reply := do(mem, "EVAL", "for i = 0, tonumber(ARGV[2]) - 1 do redis.call('del', ARGV[1] .. i) end", "0", long, strconv.Itoa(keys))
-	if !strings.HasPrefix(reply.Text(), "ERR not applied: the script writes more than ") || mem.Len() != keys {
-		t.Errorf("got %.200v, and %d of %d keys are left", reply, mem.Len(), keys)
+	if !strings.HasPrefix(reply.Text(), "ERR not applied: the script writes more than ") || mem.KeysByDatabase()[0] != keys {
+		t.Errorf("got %.200v, and %d of %d keys are left", reply, mem.KeysByDatabase()[0], keys)
 	}
 }
 
@@ -158,8 +158,8 @@ func TestErrorTakesBackWhatAScriptDid(t *testing.T) {
 		"redis.call('set', 'a', 1) return redis.error_reply('LIMIT too often')": 2,
 		"redis.call('set', 'a', 1) return redis.pcall('incr', 'text')":          2,
 	} {
-		if reply := do(mem, "EVAL", source, "0"); !reply.IsErr() || mem.Len() != left {
-			t.Errorf("%s: %v, and there are %d keys", source, reply, mem.Len())
+		if reply := do(mem, "EVAL", source, "0"); !reply.IsErr() || mem.KeysByDatabase()[0] != left {
+			t.Errorf("%s: %v, and there are %d keys", source, reply, mem.KeysByDatabase()[0])
 		}
 		do(mem, "DEL", "a")
 	}
@@ -251,13 +251,6 @@ func TestLoadedScriptsAreData(t *testing.T) {
 	mem.Scripts = before
 	if got := do(mem, "EVALSHA", sha1hex("return 4"), "0").String(); got != "(integer) 4" {
 		t.Errorf("a script that another leader has loaded: %s", got)
-	}
-	var last command.Reply
-	for i := range 5 {
-		last = do(mem, "SCRIPT", "LOAD", fmt.Sprint("--", i, strings.Repeat("x", maxPackedBytes/5)))
-	}
-	if !strings.Contains(last.Text(), "SCRIPT FLUSH removes them") {
-		t.Errorf("the loaded scripts have no limit: %v", last)
 	}
 	do(mem, "SCRIPT", "FLUSH")
 	if got := run(); got != "(error) "+errNoScript.Error() {

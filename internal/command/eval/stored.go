@@ -7,7 +7,7 @@ package eval
 //	CodePrefix @ number    → SHA1, as text
 //	CodePrefix : SHA1      → source
 //
-// Below feature level 3, all scripts are in one value instead (packed.go). Those stay there.
+// Releases before 0.5 kept all scripts in one value instead (packed.go). Those stay there.
 
 import (
 	"encoding/binary"
@@ -39,16 +39,8 @@ func placeKey(number uint64) []byte {
 // queue is the value of keyspace.ScriptQueue.
 type queue struct{ Oldest, Next, Bytes uint64 }
 
-func hasQueue(tx command.Tx) (bool, error) {
-	level, _, _, err := tx.Get(keyspace.Level)
-	return keyspace.ParseLevel(level) >= keyspace.LevelScriptRecords, err
-}
-
 func readQueue(tx command.Tx) (q queue, err error) {
-	if has, err := hasQueue(tx); !has {
-		return q, err
-	}
-	value, _, found, err := tx.Get(keyspace.ScriptQueue)
+	value, _, found, err := command.WithoutStrays(tx).Get(keyspace.ScriptQueue)
 	if found {
 		_, err = binary.Decode(value, binary.BigEndian, &q)
 	}
@@ -139,12 +131,6 @@ func (e *Engine) load(tx command.Tx, source string, compile compileFunc) command
 	return applied(tx, command.BulkString(s.sha), func() error {
 		if loaded, err := e.isLoaded(tx, s.sha); loaded || err != nil {
 			return err
-		}
-		switch has, err := hasQueue(tx); {
-		case err != nil:
-			return err
-		case !has:
-			return e.pack(tx, source)
 		}
 		q, err := readQueue(tx)
 		if err != nil {

@@ -10,7 +10,7 @@
 //	pop      id len { id }* { len list }*     on its way to the leader; see Pop
 //	         or, if it shares a record: 0xff shared-id pop
 //
-// All of these need feature level 7. Sorted sets and shared records need level 8.
+// Sorted sets and shared records need feature level 8.
 package delivery
 
 import (

@@ -88,14 +88,3 @@ func ParseScheduled(set, member []byte) (Scheduled, bool) {
 	}
 	return Scheduled{Queue: queue, ID: []byte(job.jid)}, true
 }
-
-// PopDueScript pushes the first due job of a PolledSet to its queue, pops it again, and returns it.
-// So it changes nothing. Its arguments are the QueuePrefix and the poller's own first one, the time.
-const PopDueScript = `#!lua flags=allow-oom
-local job = redis.call("zrangebyscore", KEYS[1], "-inf", ARGV[2], "limit", 0, 1)[1]
-local fields = job and cjson.decode(job)
-if fields and fields.jid and fields.class then
-  local queue = ARGV[1] .. (fields.queue or "default")
-  redis.call("rpush", queue, job)
-  return redis.call("rpop", queue)
-end`

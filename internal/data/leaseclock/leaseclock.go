@@ -14,25 +14,22 @@
 //
 // Where commits are slow, ticks are far apart. The record then has the time of a commit, and the
 // lease clock follows for two commits longer. A renewal is slow too, so each lease gets two commits
-// of grace. That needs feature level 5, because all leaders must count alike. At level 4 such a
-// clock runs at half speed.
+// of grace. In a record of release 0.6, such a clock runs at half speed instead.
 //
 // While all leases are far from their ends, the ticks rest: a tick says for how much longer the
 // lease clock follows, and the leader writes nothing meanwhile. An outage counts until the rest
 // ends, so no dead holder gains by it. A living one loses little, because a rest is a small part of
-// the time that the nearest lease has left, and a shorter lease ends it. That needs feature level 6.
+// the time that the nearest lease has left, and a shorter lease ends it.
 //
-// Below feature level 2 there is no record, and the lease clock is the cluster's clock.
+// Before the first tick there is no record, and the lease clock is the cluster's clock.
 //
 // All times are in ms. The record has the fields of Clock as varints, in their order. Commit and
-// Rest are left out if both are 0, and Rest is below level 5.
+// Rest are left out if both are 0, and a record of release 0.6 has no Rest.
 package leaseclock
 
 import (
 	"encoding/binary"
 	"errors"
-
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 const (
@@ -58,7 +55,7 @@ type Clock struct {
 	Spared int64 // the last tick at which the leader spared leases, by the lease clock
 	Commit int64 // how long commits usually took then, if they were slow; otherwise 0
 	Rest   int64 // how much later than usual the next tick is due
-	Halved bool  // the record has a Commit, and is of feature level 4
+	Halved bool  // the record has a Commit, and is of release 0.6
 }
 
 var errMalformed = errors.New("the record of the lease clock is malformed")
@@ -113,7 +110,6 @@ func RestFor(left int64) int64 {
 // Tick is what the leader knows when it ticks.
 type Tick struct {
 	Now    int64 // by the cluster's clock
-	Level  int   // the feature level
 	Spares bool  // it keeps some leases beyond their deadlines, because renewals wait for a long command
 	Commit int64 // how long commits usually take
 	Rest   int64 // see RestFor
@@ -132,14 +128,11 @@ func (c Clock) Next(t Tick) []byte {
 	if slow <= slowCommitMillis {
 		slow = 0
 	}
-	if t.Spares || t.Level < keyspace.LevelLeaseRests {
+	if t.Spares {
 		t.Rest = 0
 	}
-	switch {
-	case (slow > 0 || t.Rest > 0) && t.Level >= keyspace.LevelLeaseGrace:
+	if slow > 0 || t.Rest > 0 {
 		record = binary.AppendVarint(binary.AppendVarint(record, slow), t.Rest)
-	case 2*t.Commit > maxTickMillis && t.Level == keyspace.LevelLeaseCommitTime:
-		record = binary.AppendVarint(record, t.Commit)
 	}
 	return record
 }

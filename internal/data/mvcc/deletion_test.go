@@ -8,20 +8,21 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
-
-func atLevel(level int) *memory {
-	m := newMemory()
-	m.values[string(keyspace.Level)] = keyspace.FormatLevel(level)
-	return m
-}
 
 // longKey is so long that a deletion of 40 such keys is a large one.
 func longKey(i int) string { return fmt.Sprintf("k%03d", i) + strings.Repeat("-", 60_000) }
 
 func (m *memory) state(t *testing.T) *State { return m.run(t, Request{Verb: Status}).State }
+
+// deleting reports whether keys are doomed. Unlike run, it uses up no index.
+func (m *memory) deleting(t *testing.T) bool {
+	status, err := Run(m, &Request{Verb: Status}, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return status.State.Deleting() != 0
+}
 
 // history returns a line for each event, sorted within each revision.
 func (m *memory) history(t *testing.T) (lines []string) {
@@ -39,14 +40,20 @@ func (m *memory) history(t *testing.T) (lines []string) {
 	return lines
 }
 
-// TestLargeDeletionLooksLikeASmallOne compares with feature level 2, which buries all keys at once.
+// TestLargeDeletionLooksLikeASmallOne compares with a store that buries all keys before the next
+// request.
 func TestLargeDeletionLooksLikeASmallOne(t *testing.T) {
 	const keys = 60
-	random, plain, staged, doomed := rand.New(rand.NewPCG(1, 2)), atLevel(2), atLevel(3), 0
+	random, plain, staged, doomed := rand.New(rand.NewPCG(1, 2)), newMemory(), newMemory(), 0
 	both := func(r Request) {
 		t.Helper()
 		want, wantErr := Run(plain, &r, "user")
 		got, err := Run(staged, &r, "user")
+		for plain.deleting(t) {
+			if _, err := Run(plain, &Request{Verb: Sweep}, ""); err != nil {
+				t.Fatal(err)
+			}
+		}
 		plain.index, staged.index = plain.index+1, staged.index+1
 		if !errors.Is(err, wantErr) || !reflect.DeepEqual(got, want) {
 			t.Fatalf("verb %d at revision %d: %d keys, count %d, %v; want %d, %d, %v", r.Verb, want.Revision, len(got.KVs), got.Count, err, len(want.KVs), want.Count, wantErr)
@@ -87,7 +94,7 @@ func TestLargeDeletionLooksLikeASmallOne(t *testing.T) {
 }
 
 func TestEventsOfALargeDeletionComeWholeOrNotAtAll(t *testing.T) {
-	m := atLevel(3)
+	m := newMemory()
 	for i := range 100 {
 		m.run(t, put(longKey(i), ""))
 	}
@@ -105,7 +112,7 @@ func TestEventsOfALargeDeletionComeWholeOrNotAtAll(t *testing.T) {
 }
 
 func TestHeldRevisionOutlivesACompaction(t *testing.T) {
-	m := atLevel(3)
+	m := newMemory()
 	m.run(t, put("gone", "first"))
 	m.run(t, put("gone", "old"))
 	held := m.run(t, put("key", "old")).Revision
@@ -131,7 +138,7 @@ func TestHeldRevisionOutlivesACompaction(t *testing.T) {
 
 func TestDeletionInAFullMemoryFreesItWithoutAFurtherWrite(t *testing.T) {
 	const keys = 5 * sweepVersions
-	m := atLevel(3)
+	m := newMemory()
 	for i := range keys {
 		m.run(t, put(fmt.Sprint("key", i), ""))
 	}
@@ -156,8 +163,8 @@ func TestDeletionInAFullMemoryFreesItWithoutAFurtherWrite(t *testing.T) {
 		m.run(t, Request{Verb: Sweep, Revision: m.state(t).Revision})
 		sweep()
 	}
-	if state := m.state(t); len(m.values) != 2 || state.Versions != 0 || state.Revision != deleted+1 {
-		t.Errorf("%d records are left, want the level and the state: %+v", len(m.values), state)
+	if state := m.state(t); len(m.values) != 1 || state.Versions != 0 || state.Revision != deleted+1 {
+		t.Errorf("%d records are left, want the state: %+v", len(m.values), state)
 	}
 	if events, _ := ReadEvents(m, Place{Revision: deleted + 1}); events.Compacted != 0 {
 		t.Errorf("a watch that has seen the deletion is ended: %+v", events)
@@ -169,7 +176,7 @@ func TestDeletionInAFullMemoryFreesItWithoutAFurtherWrite(t *testing.T) {
 func TestSweepBesideABurialLeavesOnlyLiveKeys(t *testing.T) {
 	const keys = 3 * sweepVersions
 	for seed := range uint64(4) {
-		random, m, live := rand.New(rand.NewPCG(seed, 1)), atLevel(3), map[string]bool{}
+		random, m, live := rand.New(rand.NewPCG(seed, 1)), newMemory(), map[string]bool{}
 		anyKey := func() string { return fmt.Sprint("key", random.IntN(keys)) }
 		for range 2 * keys {
 			m.run(t, put(anyKey(), "old"))
@@ -196,14 +203,14 @@ func TestSweepBesideABurialLeavesOnlyLiveKeys(t *testing.T) {
 			}
 		}
 		m.compact(t, m.run(t, put("last", "")).Revision)
-		if state := m.state(t); len(m.values) != 2*len(live)+4 || state.Versions != state.Keys {
+		if state := m.state(t); len(m.values) != 2*len(live)+3 || state.Versions != state.Keys {
 			t.Errorf("seed %d: %d records for %d keys: %+v", seed, len(m.values), len(live)+1, state)
 		}
 	}
 }
 
 func TestStalledSnapshotLetsNoDeletionOutgrowAFullMemory(t *testing.T) {
-	m := atLevel(3)
+	m := newMemory()
 	for i := range 4 * sweepVersions {
 		m.run(t, put(fmt.Sprint("key", i), ""))
 	}

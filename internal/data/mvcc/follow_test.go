@@ -4,8 +4,6 @@ import (
 	"errors"
 	"maps"
 	"testing"
-
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 func stored(key string, create, mod, version, lease int64) KeyValue {
@@ -15,7 +13,6 @@ func stored(key string, create, mod, version, lease int64) KeyValue {
 // follow begins the import 1 at revision 10, with the key "old".
 func (m *memory) follow(t *testing.T) {
 	t.Helper()
-	m.values[string(keyspace.Level)] = []byte("4")
 	m.run(t, Request{Verb: BeginImport, Import: 1})
 	m.run(t, Request{Verb: ImportBase, Import: 1, Revision: 10, KVs: []KeyValue{stored("old", 2, 3, 2, 0)}})
 }
@@ -45,12 +42,7 @@ func TestImportRefusesEventsThatDoNotContinueIt(t *testing.T) {
 func TestStandInOfAnImportIsNeverRead(t *testing.T) {
 	m := newMemory()
 	m.follow(t)
-	cut := Request{Verb: CutHistory, Import: 1, Revision: 14}
-	if _, err := Run(m, &cut, ""); !errors.Is(err, ErrGapLevel) {
-		t.Errorf("at level 4: %v", err)
-	}
-	m.values[string(keyspace.Level)] = []byte("5")
-	m.run(t, cut)
+	m.run(t, Request{Verb: CutHistory, Import: 1, Revision: 14})
 	m.run(t, Request{Verb: ImportSome, Import: 1, Revision: 13, KVs: []KeyValue{stored("old", 2, 12, 3, 0)}})
 	if _, err := Run(m, &Request{Verb: EndImport, Import: 1, Revision: 13}, ""); !errors.Is(err, ErrDiverged) {
 		t.Errorf("an end before the cut: %v", err)
@@ -91,17 +83,6 @@ func TestRevisionOfAUsedStoreDoesNotGoBackInAMove(t *testing.T) {
 		m.run(t, Request{Verb: EndImport, Import: 1, Revision: 12})
 		if got := m.run(t, Request{Verb: Status}).State; got.Revision != want.Revision || got.Compacted != want.Compacted {
 			t.Errorf("after revision %d: %+v, want %+v", own, got, want)
-		}
-	}
-}
-
-func TestMoveIsRefusedBelowItsFeatureLevel(t *testing.T) {
-	m := newMemory()
-	m.values[string(keyspace.Level)] = []byte("3")
-	m.run(t, Request{Verb: BeginImport, Import: 1})
-	for verb := ResumeImport; verb <= Inspect; verb++ {
-		if _, err := Run(m, &Request{Verb: verb, Import: 1, Revision: 1}, ""); !errors.Is(err, ErrFollowLevel) {
-			t.Errorf("verb %d: %v", verb, err)
 		}
 	}
 }

@@ -202,11 +202,7 @@ func (s *store) start(l *lease, left int64) {
 const renewalGraceMillis = 1200
 
 func (s *store) renew(l *lease) {
-	millis := l.ttl*1000 + renewalGraceMillis
-	if !s.records.Renew(idBytes(l.id), millis) {
-		l.deadline = s.records.StartTimer(idBytes(l.id), millis)
-		s.saveLease(l)
-	}
+	s.records.Renew(idBytes(l.id), l.ttl*1000+renewalGraceMillis)
 }
 
 func (s *store) deadlineOf(l *lease) int64 {

@@ -67,7 +67,7 @@ func (m *memory) Walk(prefix, from []byte, visit func([]byte, uint64, int) (bool
 
 func (m *memory) StartTimer(_ []byte, millis int64) int64 { return millis }
 func (m *memory) StopTimer([]byte) error                  { return nil }
-func (m *memory) Renew([]byte, int64) bool                { return false }
+func (m *memory) Renew([]byte, int64)                     {}
 func (m *memory) RenewedUntil([]byte) int64               { return 0 }
 func (m *memory) Now() int64                              { return 0 }
 func (m *memory) Crowded() bool                           { return m.crowded }

@@ -9,8 +9,6 @@
 //
 //	extension:  2 | note …
 //	note:       kind u8 | number uvarint | length uvarint | name | length uvarint | body
-//
-// Entries have notes only from feature level 1 on.
 package note
 
 import (
@@ -37,7 +35,7 @@ const (
 	// client, and Body is the key as it is stored.
 	Writer Kind = 4
 	// Sweep says that the entry only removes keys that a flush has deleted before. It is the entry's
-	// first note, and needs feature level 2.
+	// first note.
 	Sweep Kind = 5
 )
 

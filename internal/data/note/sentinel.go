@@ -25,7 +25,7 @@ func OfSentinel(channel []byte) bool {
 }
 
 // ForSentinel reports whether a subscription could be meant for Sentinel, whose channels begin with
-// + or -. Such a subscription needs neither a feature level nor the right to a channel.
+// + or -. Such a subscription needs no right to a channel.
 func ForSentinel(name []byte, isPattern bool) bool {
 	const maxBytes = 64
 	switch {

@@ -46,8 +46,7 @@ func (t *Tracker) NewConn(addr net.Addr, progress func() Progress) *Conn {
 // return.
 const maxSharers = 32
 
-// Run passes calls to run, and gives each covered pop a delivery. The cluster must have feature
-// level 7.
+// Run passes calls to run, and gives each covered pop a delivery.
 func (c *Conn) Run(calls []command.Call, run func([]command.Call) []command.Reply) (replies []command.Reply) {
 	sent := slices.Clone(calls)
 	var jobs []*job
@@ -75,10 +74,7 @@ func (c *Conn) Run(calls []command.Call, run func([]command.Call) []command.Repl
 			case i >= len(replies):
 				c.endPop(j, calls, nil)
 			case calls[i].Spec.Script:
-				replies[i] = c.endPoll(j, &calls[i], replies[i])
-			case j.asScript:
-				replies[i] = replyOfScriptedMove(replies[i])
-				c.endPop(j, calls, replies)
+				c.endPoll(j, &calls[i], replies[i])
 			default:
 				c.endPop(j, calls, replies)
 			}
@@ -91,18 +87,11 @@ func (c *Conn) Run(calls []command.Call, run func([]command.Call) []command.Repl
 func (c *Conn) prepare(j *job, call *command.Call) {
 	if call.Spec.Script {
 		c.polls = true
-		j.withListPop = !c.t.leadersKeepPolls.Load()
 	} else {
 		j.wasBusy = c.busy()
 		if !j.wasBusy {
 			j.resets = c.resetsOf(call)
 		}
-	}
-	if j.withListPop {
-		*call = withListPop(*call)
-	}
-	if isRQMove(call) && !c.t.leadersKnowRQ.Load() {
-		*call, j.asScript = scriptedMove(*call)
 	}
 	call.Pop = &j.pop
 }

@@ -53,15 +53,13 @@ type job struct {
 	once bool // The pop has a ticket; see once.go.
 
 	// The connection's goroutine owns these fields.
-	calls       []int           // The pops have these indexes in their batch.
-	beganAt     time.Time       // This attempt of the pops began then.
-	withListPop bool            // The poll runs in the transaction of that function.
-	asScript    bool            // The move runs as a scriptedMove.
-	resets      delivery.Resets // It has the counts of the pop's lists, until the pop has run.
-	wasBusy     bool            // The connection was busy before the pop, so resets is empty.
-	needsProbe  bool            // The job may have met a reset, and this connection may be dead.
-	lastChance  bool            // One more reset would make the job count as delivered.
-	byWorker    bool            // The pop was BLPOP or a move, as RQ's workers send.
+	calls      []int           // The pops have these indexes in their batch.
+	beganAt    time.Time       // This attempt of the pops began then.
+	resets     delivery.Resets // It has the counts of the pop's lists, until the pop has run.
+	wasBusy    bool            // The connection was busy before the pop, so resets is empty.
+	needsProbe bool            // The job may have met a reset, and this connection may be dead.
+	lastChance bool            // One more reset would make the job count as delivered.
+	byWorker   bool            // The pop was BLPOP or a move, as RQ's workers send.
 
 	state      state
 	sharers    []delivery.ID // of the further pops; see delivery.Pop.Shared

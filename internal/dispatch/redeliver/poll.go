@@ -28,39 +28,14 @@ func isPoll(call *command.Call) bool {
 	return false
 }
 
-// SetLeadersKeepPolls says whether every node that may lead writes the record of a poll. Release 0.10
-// does not. Until the first call, the tracker assumes such a node.
-func (t *Tracker) SetLeadersKeepPolls(all bool) { t.leadersKeepPolls.Store(all) }
-
-// withListPop returns a transaction that makes a leader of any release keep the job of a poll. Before
-// the poll, it pops a copy of the first due job from that job's queue. Two counts of the set tell
-// whether the poll has taken anything.
-func withListPop(poll command.Call) command.Call {
-	set := joblib.PolledSet(poll.Args)
-	pop := callOf(poll.DB, "eval", []byte(joblib.PopDueScript), []byte("1"), set, joblib.QueuePrefix(set))
-	pop.Args = append(pop.Args, poll.Args[4:]...)
-	if who := poll.Caller(); who != (command.Caller{}) {
-		pop = pop.By(who)
-	}
-	count := callOf(poll.DB, "zcard", set)
-	return command.TransactionCall(nil, []command.Call{pop, count, poll, count})
-}
-
-// endPoll is endPop for a poll. It returns the reply for the client.
-func (c *Conn) endPoll(j *job, poll *command.Call, reply command.Reply) command.Reply {
-	kept, taken := reply, true
-	if parts := reply.Elems(); j.withListPop && len(parts) == 4 {
-		kept, reply = parts[0], parts[2]
-		taken = parts[3].Int() < parts[1].Int() && bytes.Equal(kept.Bytes(), reply.Bytes())
-	}
+// endPoll is endPop for a poll.
+func (c *Conn) endPoll(j *job, poll *command.Call, reply command.Reply) {
 	var scheduled joblib.Scheduled
 	isJob := false
-	if kept.Kind() == command.KindBulk {
-		scheduled, isJob = joblib.ParseScheduled(joblib.PolledSet(poll.Args), kept.Bytes())
+	if reply.Kind() == command.KindBulk {
+		scheduled, isJob = joblib.ParseScheduled(joblib.PolledSet(poll.Args), reply.Bytes())
 	}
-	protected := isJob && taken && c.t.protects(scheduled.Queue)
-	// In the transaction, a pop of a list by the client's own script leaves a record too.
-	mayHaveRecord := isJob || j.withListPop && !reply.IsErr() && reply.Kind() != command.KindNil
+	protected := isJob && c.t.protects(scheduled.Queue)
 
 	c.t.mu.Lock()
 	defer c.t.mu.Unlock()
@@ -69,12 +44,11 @@ func (c *Conn) endPoll(j *job, poll *command.Call, reply command.Reply) command.
 		j.list = string(scheduled.Queue)
 		j.polledID = scheduled.ID
 		c.unrendered = append(c.unrendered, j)
-	case mayHaveRecord:
+	case isJob: // it may have a record
 		j.state = delivered
 	default:
 		j.state = over
 	}
-	return reply
 }
 
 func (j *job) polled() bool { return j.polledID != nil }

@@ -104,9 +104,6 @@ func (t *Tracker) IsJob(key, element []byte) bool {
 	return joblib.IsJob(key, element) || t.cfg.Patterns.Match(key)
 }
 
-// NamesQueues reports whether --redeliver is set.
-func (t *Tracker) NamesQueues() bool { return !t.cfg.Patterns.Empty() }
-
 // mayShare reports whether two pops of a pipeline may share a record. That spares each further pop
 // a put and a delete on every node.
 func (t *Tracker) mayShare(a, b *command.Call) bool {

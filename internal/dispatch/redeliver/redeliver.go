@@ -25,8 +25,7 @@
 //
 // The last two need more care with Celery (celery.go) and RQ (rq.go), and after a refused write
 // (Conn.Answered). None holds for a client that was gone before the reply (absent.go). Scheduled
-// jobs have their own rules (poll.go), and so have those of the Go SDK (once.go). rq_upgrade.go
-// makes up for what a leader of release 0.11 does not do.
+// jobs have their own rules (poll.go), and so have those of the Go SDK (once.go).
 //
 // A confirmation travels with the connection's next pop. Otherwise it goes into the node's next
 // report, which overtakes other writes as the renewal of a lease does.
@@ -77,10 +76,6 @@ type Tracker struct {
 	work     wait.Signal
 	draining atomic.Bool
 	shares   atomic.Bool // see mayShare
-	// leadersKeepPolls has the value of SetLeadersKeepPolls.
-	leadersKeepPolls atomic.Bool
-	// leadersKnowRQ has the value of SetLeadersKnowRQ.
-	leadersKnowRQ atomic.Bool
 	// pausedUntil is nil before the first Pause.
 	pausedUntil atomic.Pointer[time.Time]
 

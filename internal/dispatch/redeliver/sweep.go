@@ -31,7 +31,7 @@ const (
 // The age of a record counts sweeps, not time, and begins again with each renewal and each leader.
 // So a freeze, an election, slow disks and overload leave a living node the time to renew.
 type Sweeper struct {
-	Term    func() uint64 // 0 unless this node leads at feature level 7
+	Term    func() uint64 // 0 unless this node leads
 	Store   func() Store
 	Try     Runner
 	Tracker *Tracker
@@ -72,7 +72,6 @@ func (s *Sweeper) Run(ctx context.Context) {
 			s.setUnconfirmed(nil)
 		}
 		if term == 0 {
-			s.assistOldLeader(ctx)
 			continue
 		}
 		if overdue := s.age(ctx); s.Term() == term {

@@ -5,17 +5,10 @@ import (
 
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/acl"
-	"github.com/raftcask/raftcask/internal/data/downgrade"
 )
 
-// AnswerEtcd runs ETCD AUTH. Earlier versions cannot read users with roles.
+// AnswerEtcd runs ETCD AUTH.
 func (a *Accounts) AnswerEtcd(ctx context.Context, call command.Call) command.Reply {
-	if err := a.node.NeedLevel(downgrade.For(ctx, "a change of etcd's users"), call.Spec.Level); err != nil {
-		if ctx.Err() != nil { // no leader has answered
-			return command.NoLeader()
-		}
-		return *command.LevelTooLow(call.Spec, err.Error())
-	}
 	args := make([]string, len(call.Args)-2)
 	for i, arg := range call.Args[2:] {
 		args[i] = string(arg)

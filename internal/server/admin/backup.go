@@ -27,7 +27,7 @@ func (s *Commands) backup(ctx context.Context, _ [][]byte) (any, error) {
 	return map[string]any{
 		"skipped_from": skip.SkippedFrom, "skipped_to": skip.Index,
 		"node": datadir.NameOf(s.Node.ID()), "cluster_id": s.Node.ClusterID(), "checkpoint": checkpoint,
-		"with_index": true, // release 0.3 does not know WITHINDEX
+		"with_index": true, // without it, release 0.12 does not send WITHINDEX
 	}, err
 }
 

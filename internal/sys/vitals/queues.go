@@ -9,14 +9,6 @@ import (
 // NotSet is the value in Vitals.Settings of a flag that was not given.
 const NotSet = "not set"
 
-// Redeliver returns the node's --redeliver, or "".
-func (v *Vitals) Redeliver() string {
-	if patterns := v.Settings["redeliver"]; patterns != NotSet {
-		return patterns
-	}
-	return ""
-}
-
 // Queue is what a node knows about the pops of one list.
 type Queue struct {
 	DB  int    `json:"db"`

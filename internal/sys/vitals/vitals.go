@@ -29,17 +29,15 @@ type Vitals struct {
 	ScarceMemory int64 `json:"scarce_memory_bytes,omitempty"`
 
 	// Recent counts what has happened in the last five to ten minutes, or since the node started.
-	Recent Events `json:"recent"`
-	// Activity is the zero value if the node is of a release without a console.
+	Recent   Events   `json:"recent"`
 	Activity Activity `json:"activity,omitzero"`
 
 	// Queues has the job queues that have unconfirmed or returned jobs.
 	Queues []Queue `json:"queues,omitempty"`
-	// KeepsPolls reports that the node, as a leader, keeps the scheduled jobs that a poller takes.
+	// KeepsPolls and KnowsRQ are always true. Release 0.12 takes a node without them for an older
+	// one.
 	KeepsPolls bool `json:"keeps_polls,omitempty"`
-	// KnowsRQ reports that the node, as a leader, keeps the jobs that RQ 2 moves, and cleans up
-	// after a job of RQ that returns.
-	KnowsRQ bool `json:"knows_rq,omitempty"`
+	KnowsRQ    bool `json:"knows_rq,omitempty"`
 	// Hanging has the connected clients whose library is known to hang in a failover.
 	Hanging []Library `json:"hanging_libraries,omitempty"`
 

@@ -43,7 +43,7 @@ var longChanges = []change{
 		{"cluster/propose/long_frozen.go", `ticks && f.leveled()`, `ticks && false`},
 	}},
 	// A lease ends while its renewal waits for a long command.
-	{"held-renewal-is-too-late", "cluster/propose TestDeadHoldersLeaseEndsOnTimeBesideALongCommand", `renewed in time has ended`, edits{
+	{"held-renewal-is-too-late", "cluster/propose TestRenewalThatALongCommandHoldsOutlastsTheLeader", `sent in time got`, edits{
 		{"cluster/propose/long_frozen.go", `l.spared.add(l.id, renewals)`, ``},
 	}},
 	// The next leader ends the leases that the last one has spared.
@@ -84,6 +84,6 @@ var longChanges = []change{
 	}},
 	// The receipt of a forwarded write ends before a long election does.
 	{"receipts-end-before-the-election", "internal/executor TestForwardedWriteGetsItsOutcomeAfterALongElection", `got TRYAGAIN`, edits{
-		{"internal/executor/received.go", `Lasting: c.renewable`, `Lasting: false`},
+		{"cluster/propose/tx_receipts.go", `r.Encode(), receipt.ClientLife`, `r.Encode(), receipt.ClientLife/15`},
 	}},
 }

@@ -54,7 +54,7 @@ var (
 )
 
 // Workers has a producer and two workers for each node. They share two queues, and use plain pops,
-// as Sidekiq, Celery and RQ do. The cluster must have feature level 7, and 8 for SortedSets.
+// as Sidekiq, Celery and RQ do. SortedSets needs feature level 8.
 //
 // Unlike Traffic, it leaves the verdict to its caller, who knows the faults: call StopProducers,
 // wait until Drained returns nil, call Stop, and find a cause for each job that Arrivals has twice.

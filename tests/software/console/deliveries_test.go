@@ -66,10 +66,3 @@ func TestQueuesShowWhatBecomesOfPoppedJobs(t *testing.T) {
 	b.sees(queue(0, "queue:lost")+" .returned", "3")
 	b.holds("import('./api.js').then(api => api.request('deliveries')).then(d => !/secret|celery|default/.test(JSON.stringify(d)))")
 }
-
-func TestQueuesSayThatTheyAreNotProtectedYet(t *testing.T) {
-	n := harness.StartCluster(t, 1, "--redeliver", "queue:*", "--max-level", "6").Nodes[0]
-	b := openBrowser(t)
-	b.open(n, "/queues")
-	b.sees("#queues .notice", "not protected yet")
-}

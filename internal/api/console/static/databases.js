@@ -60,7 +60,7 @@ export function newDatabaseBar(signal, linkTo, withEtcd = false) {
   keepCurrent(signal, async (read) => {
     counts = await countKeys(read);
     const [info] = withEtcd && session.may.etcd ? await read(0, [['ETCD', 'INFO']]) : [];
-    etcdKeys = !info || info instanceof Failure ? 0 : record(info).keys; // below feature level 2 there are none
+    etcdKeys = !info || info instanceof Failure ? 0 : record(info).keys;
   }, draw, 3000);
   /** @param {number} db */
   const choose = (db) => {

@@ -1,6 +1,6 @@
 // What the nodes report about popped jobs, for the page of queues.
 
-import { h, notice } from './dom.js';
+import { h } from './dom.js';
 import { count } from './format.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
@@ -15,19 +15,10 @@ import { count } from './format.js';
  *
  * @typedef {object} Deliveries
  * @property {Report[]} queues those that the user may list
- * @property {boolean} not_yet a node has --redeliver, and the feature level is too low for it
  */
 
 // A report has only so much of its key.
 export const reportedBytes = 200;
-
-/**
- * Returns the warning above the queues.
- * @param {Deliveries} d
- */
-export function levelWarning(d) {
-  return d.not_yet && notice('warn', h('strong', {}, 'The queues are not protected yet. '), '--redeliver needs feature level 7. To see what it waits for, run ', h('code', {}, 'raftcask doctor'));
-}
 
 /**
  * Returns the two cells with a queue's counts.

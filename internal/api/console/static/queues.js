@@ -5,7 +5,7 @@ import { encode, show, toTyped } from './bytes.js';
 import { now } from './cluster.js';
 import { headOf, plainScore, typeTag } from './collections.js';
 import { allDatabases, countKeys, databaseOf, inDatabase } from './databases.js';
-import { countCells, levelWarning, reportedBytes } from './deliveries.js';
+import { countCells, reportedBytes } from './deliveries.js';
 import { h, patch, svg } from './dom.js';
 import { count, duration, list, moment, plural, relative, sentence, short } from './format.js';
 import { lagOf } from './groups.js';
@@ -63,11 +63,10 @@ export function queuesPage(signal) {
     if (document.activeElement !== search) search.value = toTyped(prefix);
     /** @type {Section[] | undefined} */
     let sections;
-    /** @type {import('./deliveries.js').Deliveries} */
-    let deliveries;
     keepCurrent(nextSignal(), async (read) => {
       const counts = await countKeys(read);
-      deliveries = await request('deliveries', undefined, { signal });
+      /** @type {import('./deliveries.js').Deliveries} */
+      const deliveries = await request('deliveries', undefined, { signal });
       const wanted = params.db === undefined ? allDatabases().filter((db) => counts[db] !== 0 || [...sections || [], ...deliveries.queues].some((s) => s.db === db)) : [databaseOf(params)];
       const loaded = [];
       for (const db of wanted) { // one after another, so that the other requests of the page find a connection
@@ -82,7 +81,7 @@ export function queuesPage(signal) {
     }, ({ notice }) => {
       patch(problem, notice);
       body.classList.toggle('past', Boolean(notice));
-      patch(body, sections && levelWarning(deliveries), sections && (sections.length > 0 ? sections.map((s) => section(s, prefix)) : nothing(prefix, after)));
+      patch(body, sections && (sections.length > 0 ? sections.map((s) => section(s, prefix)) : nothing(prefix, after)));
       patch(summary, params.db === undefined ? `The lists, sorted sets and streams of ${session.may.select ? 'all databases' : 'database 0'}${session.prefixes.includes('') ? '' : ' that this user may list'}.`
         : [`Only database ${databaseOf(params)}. `, h('a', { href: linkWith({ db: undefined, after: undefined }) }, 'Show all databases')]);
     }, everyMS);

@@ -222,7 +222,7 @@ async function readCollection(read, params, type, may) {
   const [length, page] = (await read(db, [[kind.length, key], kind.read(key, start)], kind.cut)).map(must);
   const asked = may.times && kind.times && kind.times(key, page);
   const [times] = asked ? await read(db, [asked]) : [];
-  return { length, groups, sheet: kind.sheet(page, start, length, Array.isArray(times) ? times : undefined) }; // refused during an upgrade
+  return { length, groups, sheet: kind.sheet(page, start, length, Array.isArray(times) ? times : undefined) }; // the node may refuse
 }
 
 /** @param {Item} item */

@@ -125,15 +125,12 @@ func TestFindings(t *testing.T) {
 		}), []string{
 			"action clients [n2] 2 connections refused", "action clients [n2] 1 client closed", "action clients [n2] 100 of 100",
 		}},
-		{"the level for queues is held back", all(func(n *node) { n.Vitals.Settings["redeliver"] = "a" }), []string{"action queues [] the queues are not protected yet"}},
-		{"the level for queues can rise", all(func(n *node) { n.Vitals.Settings["redeliver"], n.MaxLevel = "a", 7 }), []string{"note versions", "note queues [] the queues are not protected yet"}},
 		{"protected queues", all(func(n *node) {
-			n.Vitals.Settings["redeliver"], n.Level, n.Vitals.Queues = "a", 7, []vitals.Queue{{Key: []byte("a"), Returned: 1}}
+			n.Vitals.Queues = []vitals.Queue{{Key: []byte("a"), Returned: 1}}
 		}), nil},
 		{"a library that hangs", n2(func(n *node) {
 			n.Vitals.Hanging = []vitals.Library{{Name: "redis-py", Version: "6.1.0", Connections: 2, Example: "10.0.0.9:5"}}
 		}), []string{"note clients [n2] redis-py 6.1.0 can hang for ever"}},
-		{"no queues", all(func(n *node) { n.Vitals.Settings["redeliver"] = vitals.NotSet }), nil},
 		{"expires", n2(func(n *node) { n.Vitals.Certificates[0].Until = now.Add(3 * day) }), []string{"action certificates [n2] --tls-cert expires in 3 days"}},
 		{"expired", n2(func(n *node) { n.Vitals.Certificates[0].Until = now.Add(-3 * day) }), []string{"action certificates [n2] --tls-cert expired 3 days ago"}},
 		{"too early", n2(func(n *node) { n.Vitals.Certificates[0].From = now.Add(day) }), []string{"action certificates [n2] --tls-cert is not valid for another 24 hours"}},

@@ -139,7 +139,7 @@ func (tl *Timeline) point(state *cluster.Members) Point {
 		st := &state.Members[i]
 		switch {
 		case st.Vote == cluster.NotMember:
-		case st.Vitals == nil || st.Vitals.Activity.Started.IsZero(): // also a node of an earlier release
+		case st.Vitals == nil || st.Vitals.Activity.Started.IsZero():
 			p.Missing++
 		default:
 			tl.members[st.RaftID].meter.add(&p, &st.Vitals.Activity)
