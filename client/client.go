@@ -27,8 +27,8 @@
 //
 // A write without a ticket is not sent again after an unknown outcome, and returns an *UnknownError
 // at once. These writes have none: commands about the cluster or its users, all writes while the
-// cluster is below feature level 1 or keeps as many receipts as it may, and those beyond 16,384
-// that are in flight. For writes that can be repeated without harm, see RetryUnknown.
+// cluster can keep no more receipts, and those beyond 16,384 that are in flight. For writes that
+// can be repeated without harm, see RetryUnknown.
 //
 // A mistake with TLS ends a call as soon as no node is left to try: a certificate that has expired,
 // is for another name or from another authority, or TLS on one side only.
@@ -119,7 +119,7 @@ type Options struct {
 	// redis://user:password@host:port/database. With rediss://, TLS is switched on. Username,
 	// Password, Database and TLS override what a URL says.
 	Addrs []string
-	// Database is the database of all calls, from 0 to 15. Those above 0 need feature level 1.
+	// Database is the database of all calls, from 0 to 15.
 	Database int
 	// Username and Password are for a cluster that has passwords. An empty Username means the user
 	// "default". Give a user with few rights +info: otherwise the SDK cannot find the leader, and

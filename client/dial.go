@@ -168,7 +168,7 @@ func checkGreeting(command, answer string) error {
 		return loginError{errorReply(answer)}
 	case command == "HELLO" || command == "PING":
 		// Ignore a missing password or missing rights: each later command reports them itself. Also
-		// ignore that an old server does not know HELLO.
+		// ignore that Redis 5 does not know HELLO.
 		lacksHello := command == "HELLO" && word == "ERR" && answer != full
 		if definite[word] || harmless[word] || lacksHello {
 			return nil

@@ -45,7 +45,7 @@ func (s *slot) settlement() request {
 
 // receipts has the slots of a Client.
 type receipts struct {
-	offered    atomic.Bool               // The cluster has reached the feature level of ONCE.
+	offered    atomic.Bool               // The server keeps receipts; a Redis does not.
 	plainUntil atomic.Pointer[time.Time] // It is nil unless the cluster has refused a receipt.
 
 	mu   sync.Mutex
@@ -124,7 +124,6 @@ func (rs *receipts) release(requests []request) {
 const (
 	noReceipt = "NORECEIPT "
 	notOnData = "commands on data" // ends such an answer if only this command is concerned
-	noLevel   = "ERR not applied: ONCE needs feature level"
 )
 
 // noteRefusal lets a write go again without a receipt, if the cluster has refused to keep one.
@@ -133,7 +132,7 @@ func (rs *receipts) noteRefusal(r *request, o *outcome) {
 		return
 	}
 	text := o.err.Error()
-	if !strings.HasPrefix(text, noReceipt) && !strings.HasPrefix(text, noLevel) {
+	if !strings.HasPrefix(text, noReceipt) {
 		return
 	}
 	o.fate = notApplied

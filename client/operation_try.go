@@ -60,7 +60,7 @@ func (o *operation) send(requests []request, outcomes []outcome, e *effort) erro
 		l.silence = c.silenceLimitAt(e.attempts)
 	}
 	e.node = c.node.addr
-	o.core.receipts.stamp(requests) // only now, because the first connection tells the feature level
+	o.core.receipts.stamp(requests) // only now, because the first connection tells whether there are receipts
 	c.noteDeliveries(requests)
 	var sent time.Time
 	if f.pass != nil {

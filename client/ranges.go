@@ -41,7 +41,7 @@ type Entry struct {
 }
 
 // Range returns the first page of the keys that begin with prefix. It takes time only for the keys
-// that it returns. The cluster must have feature level 1.
+// that it returns.
 func (c *Client) Range(ctx context.Context, prefix string, o RangeOptions) (Page, error) {
 	r := newRequest("RANGE", prefix)
 	if o.After != "" {
@@ -110,7 +110,7 @@ func (c *Client) Pages(ctx context.Context, prefix string, o RangeOptions) iter.
 }
 
 // DeletePrefix deletes the keys that begin with prefix, and returns their number. The prefix must
-// not be empty, and the cluster must have feature level 1.
+// not be empty.
 //
 // With a limit of 0, it deletes all these keys: up to 100,000 in one atomic step, and more in
 // several. If it fails between two steps, it returns how many keys it has deleted, and an error

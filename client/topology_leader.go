@@ -208,7 +208,7 @@ type view struct {
 	cluster   string // It is the cluster's id, or empty if the node does not tell.
 	informs   bool   // The node has answered INFO.
 	recovered string // "raftcask recover" has made a cluster with this id from one of the nodes.
-	receipts  bool   // The cluster has the feature level of ONCE.
+	receipts  bool   // The cluster keeps receipts.
 	leads     bool   // The node says that it leads.
 	lags      bool   // The node shows writes late, or not at all.
 	leader    string // It is the leader's address: the one that was dialed, if the node leads.
@@ -228,11 +228,10 @@ func readView(self string, info any) view {
 	}
 	v := view{informs: informs, cluster: fields["raft_cluster_id"], recovered: fields["raft_recovered_cluster_id"], zone: fields["raft_zone"]}
 	v.term, _ = strconv.ParseUint(fields["raft_term"], 10, 64) // 0 if it is not a number
-	level, _ := strconv.Atoi(fields["raft_feature_level"])     // 0 for a release without levels
-	v.receipts = level >= 1
+	level, _ := strconv.Atoi(fields["raft_feature_level"])
+	v.receipts = level >= 1 // data of level 0 has no room for them until it has risen
 	v.leads = fields["raft_role"] == "leader"
-	isCutOff := v.cluster != "" && fields["raft_leader_id"] == "" // release 0.11 has no raft_lagging
-	v.lags = fields["raft_lagging"] == "1" || (isCutOff && !v.leads)
+	v.lags = fields["raft_lagging"] == "1"
 	if v.leads {
 		v.leader = self
 	} else if addr := fields["raft_leader_addr"]; validAddr(addr) {

@@ -15,7 +15,7 @@ import (
 
 const (
 	// A node that has let a watch down gets no other for firstShun, and twice as long each further
-	// time. Its own word is not enough: it may not know of its trouble, or be of an earlier release.
+	// time. Its own word is not enough: it may not know of its trouble.
 	firstShun   = 30 * time.Second
 	longestShun = 8 * time.Minute
 	// lagCheckEvery is how often a watch with events asks its node whether it lags. A quiet one asks

@@ -47,7 +47,6 @@ type manner string
 const (
 	mannerWait  manner = "wait"  // join the line if the lock is taken
 	mannerTry   manner = "try"   // respect the line, but do not join it
-	mannerPoll  manner = "poll"  // leave the line, and take the lock whenever it is free
 	mannerPlain manner = "plain" // use neither the line nor RANGE
 )
 
@@ -92,12 +91,9 @@ func (c *claim) acquire(ctx context.Context, m manner) (token int64, until time.
 	}
 }
 
-// attempt asks for the lock once. The cluster may refuse the line: at full memory, at a low feature
-// level, or to a user who lacks one of its commands. The lock then works without the line.
+// attempt asks for the lock once. The cluster may refuse the line: at full memory, or to a user
+// who lacks one of its commands. The lock then works without the line.
 func (c *claim) attempt(ctx context.Context, m manner) (answer, error) {
-	if m == mannerWait && c.client.LockWaiters().CannotWatch.Load() {
-		m = mannerPoll
-	}
 	a, err := c.send(ctx, m)
 	if _, refused := errors.AsType[*client.ServerError](err); refused && !passes(err) {
 		return c.send(ctx, mannerPlain)
@@ -120,7 +116,7 @@ func (c *claim) send(ctx context.Context, m manner) (answer, error) {
 	if err != nil {
 		return answer{}, err
 	}
-	if a.inLine() || m == mannerPoll {
+	if a.inLine() {
 		c.ticket = a.ticket
 	}
 	c.stored = c.stored || a.holds || a.inLine()

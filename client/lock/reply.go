@@ -56,7 +56,7 @@ const placeLeft = "left"
 // has one of these values:
 //
 //	ATTEMPT drop         the claim waits. ATTEMPT is the number of its attempt that wrote the
-//	                     place. Holders of 0.12 and 0.11 need the word, and let the counter expire
+//	                     place. Holders of 0.12 need the word, and let the counter expire
 //	ATTEMPT drop TOKEN   the claim is notified. It holds the lock with this token, or must make
 //	                     another attempt if TOKEN is 0
 //	left                 see placeLeft

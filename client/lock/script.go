@@ -234,10 +234,6 @@ local function attempt(manner, number, ticket)
   end
   local lined = manner ~= 'plain' and mayUseLine()
   if lined and call('GET', place(me)) == 'left' then return {-1, ttl, 0, 0, 0} end
-  if manner == 'poll' then
-    if lined and ticket ~= '0' then leaveLine(false) end
-    lined = false
-  end
   local holder = call('GET', name)
   local first = lined and firstWaiter()
   local gapLeft = first and advanceGap(holder) or 0

@@ -20,13 +20,10 @@ const (
 	longestPause = 200 * time.Millisecond
 )
 
-// refusedInDatabase is the answer of 0.11 and earlier to a watch outside database 0.
-const refusedInDatabase = "ERR CHANGES watches only database 0"
-
 // watcher watches a claim's place, so that a release wakes only the waiter that gets the lock. The
 // first waiter and those without a place watch the lock's key too, because not every holder hands
-// the lock over. If the cluster has no watches yet, or the user may not use them, the claim polls.
-// It tries another watch after each longestWait, because the cluster may have been upgraded.
+// the lock over. If the watch fails, as it does for a user who may not use watches, the claim
+// polls. It tries another watch after each longestWait.
 //
 // Its fields belong to the goroutine of Acquire.
 type watcher struct {
@@ -117,9 +114,6 @@ func (c *claim) watch(ctx context.Context, keys []string, revision int64, notice
 		opts = append(opts, client.After(client.CursorAt(revision)))
 	}
 	for changes, err := range c.client.WatchKeys(ctx, keys, opts...) {
-		if refused, ok := errors.AsType[*client.ServerError](err); err == nil || (ok && refused.Text == refusedInDatabase) {
-			c.client.LockWaiters().CannotWatch.Store(ok)
-		}
 		n, found := c.lastNotice(changes.Events)
 		n.err = err
 		if !found && err == nil && !mayHaveMissed {

@@ -3,7 +3,6 @@ package handover
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -12,10 +11,6 @@ const closeTime = time.Second
 
 // Waiters is what the waiters of one Client share. It is safe for concurrent use.
 type Waiters struct {
-	// CannotWatch is true while the nodes refuse watches in the Client's database, as those of 0.11
-	// do outside database 0. A waiter that cannot hear of its turn would hold up the line.
-	CannotWatch atomic.Bool
-
 	closing context.Context
 	stop    context.CancelFunc
 

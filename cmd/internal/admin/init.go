@@ -6,13 +6,11 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/raftcask/raftcask/client"
-	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/internal/sys/flagset"
 	"github.com/raftcask/raftcask/internal/sys/wait"
@@ -57,9 +55,6 @@ func initCluster(ctx context.Context, sdk *client.Client, nodes int, limit time.
 	for again := append(request, "AGAIN"); ; request = again { // the audit log gets only the first request
 		var r changeResult
 		err := askJSON(ctx, sdk, &r, request...)
-		if refused, ok := errors.AsType[*client.ServerError](err); ok && strings.HasPrefix(refused.Text, "ERR unknown subcommand") {
-			r, err = initAtOldNode(ctx, sdk)
-		}
 		switch {
 		case err == nil && r.Done:
 			return r, nil
@@ -79,18 +74,6 @@ func initCluster(ctx context.Context, sdk *client.Client, nodes int, limit time.
 			return r, fmt.Errorf("no cluster yet: %s; it is safe to repeat the command", missing)
 		}
 	}
-}
-
-// initAtOldNode answers for a node whose version cannot found a cluster on request. A script that
-// runs init at every start meets such nodes during an upgrade.
-func initAtOldNode(ctx context.Context, sdk *client.Client) (r changeResult, err error) {
-	var members cluster.Members
-	err = askJSON(ctx, sdk, &members, "MEMBERS")
-	r.Message = `the node runs a version without "cluster init": upgrade it`
-	if members.ClusterID != "" {
-		r.Done, r.Message = true, fmt.Sprintf("cluster %s exists; nothing was changed", members.ClusterID)
-	}
-	return r, err
 }
 
 // causeOf returns why the SDK gave up, without its advice, which is about clusters that exist.

@@ -347,7 +347,6 @@ type source struct {
 	Node       string          `json:"node"`
 	ClusterID  string          `json:"cluster_id"`
 	Checkpoint json.RawMessage `json:"checkpoint"`
-	TellsIndex bool            `json:"with_index"`
 
 	SkippedFrom uint64 `json:"skipped_from"`
 	SkippedTo   uint64 `json:"skipped_to"`
@@ -404,8 +403,6 @@ func begin(ctx context.Context, addr string, o *client.Options) (*source, error)
 // advice returns what to add to the reason why a backup could not begin.
 func advice(err error) string {
 	switch {
-	case isRefusal(err, "ERR unknown subcommand"):
-		return ` (the node runs a version without backups over the network: upgrade it, use another node, or run "raftcask cask backup" on its machine)`
 	case isRefusal(err, "CLUSTERDOWN"):
 		return ` (without a leader, "raftcask cask backup" on the node's machine copies what that node has)`
 	case isRefusal(err, "NOAUTH"):
@@ -416,7 +413,7 @@ func advice(err error) string {
 
 // copy makes the backup with save, and shows its progress.
 func (s *source) copy(ctx context.Context, save func(*engine.RemoteCheckpoint) (engine.BackupReport, error)) (result, error) {
-	s.withIndex = s.TellsIndex && !s.fullSpeed
+	s.withIndex = !s.fullSpeed
 	var done, total atomic.Int64
 	remote := &engine.RemoteCheckpoint{
 		Origin:      engine.BackupOrigin{Cluster: s.ClusterID, Addr: s.addr, SkippedFrom: s.SkippedFrom, SkippedTo: s.SkippedTo},

@@ -9,8 +9,8 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
-// manyKeys is how many keys an entry must delete to count as a flush. Below feature level 2, FLUSHDB
-// deletes key by key, as DELPREFIX does.
+// manyKeys is how many keys an entry must delete to count as a flush. DELPREFIX deletes key by
+// key, and so does FLUSHDB in the logs of release 0.3.
 const manyKeys = 1000
 
 // flush is an entry that has deleted all keys, a database, or many keys.

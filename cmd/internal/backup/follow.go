@@ -117,7 +117,7 @@ type greeting struct {
 	ClusterID string `json:"cluster_id"`
 	Index     uint64 `json:"index"` // all acknowledged writes are in the entries up to this one
 	Millis    int64  `json:"time_ms"`
-	// Addrs are those of all nodes that this one knows. Release 0.11 tells none.
+	// Addrs are those of all nodes that this one knows.
 	Addrs []string `json:"addrs"`
 }
 
@@ -125,8 +125,6 @@ type greeting struct {
 func (f *follower) greet(c *conn) (g greeting, err error) {
 	reply, err := c.call("RAFTCASK", "BACKUP-FOLLOW")
 	switch {
-	case isRefusal(err, "ERR unknown subcommand"):
-		return g, refusal("the node runs a version without --follow")
 	case err != nil:
 		return g, err
 	case json.Unmarshal(reply, &g) != nil || g.ClusterID == "":
@@ -246,7 +244,7 @@ func (f *follower) copyFrom(ctx, late context.Context, addr string, lost *bool) 
 		}
 		if !counted && f.based.Load() > f.start {
 			// From now on, the node takes each request as proof that the entries before it can be
-			// restored. A node of release 0.7 refuses this.
+			// restored. A user without the right to say so may follow all the same.
 			if _, err := c.call("RAFTCASK", "BACKUP-DONE"); err != nil && !isRefusal(err, "") {
 				return err
 			}

@@ -370,7 +370,7 @@ func (r *restorer) attributesOf(ctx context.Context, k *key) attributes {
 	if r.number != 0 {
 		return attributes{}
 	}
-	answer, _ := r.from.one(ctx, attributesCommand(k.name)...) // a backup from before feature level 1 refuses
+	answer, _ := r.from.one(ctx, attributesCommand(k.name)...) // after an error, the key has none
 	return attributesIn(answer)
 }
 

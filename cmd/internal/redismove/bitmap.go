@@ -24,8 +24,7 @@ func MayFitAsBitmap(valueBytes int, err error) bool {
 }
 
 // SetBitmap gives a key of the cluster a long string, in one step. If the key exists and replace is
-// not set, it returns ErrExists. A replaced key keeps its flags, unless the leader runs release 0.9
-// or earlier.
+// not set, it returns ErrExists. A replaced key keeps its flags.
 func SetBitmap(ctx context.Context, sdk *client.Client, name, value string, replace bool) error {
 	p := &pair{job: &job{target: Target{Keep: !replace}}, sdk: sdk, to: clusterServer(sdk)}
 	return repeated(ctx, func() error { return p.copyBitmap(ctx, &key{stored: name}, value) })

@@ -70,10 +70,9 @@ func (p *pair) readTimes(k *key, page []member, answer client.Result) ([]any, er
 	return nil, nil
 }
 
-// lacksCommand reports whether an error is that of a server which is too old for a command.
+// lacksCommand reports whether an error is that of a Redis which is too old for a command.
 func lacksCommand(err error) bool {
-	text := strings.ToLower(err.Error())
-	return strings.Contains(text, "unknown command") || strings.Contains(text, "needs feature level")
+	return strings.Contains(strings.ToLower(err.Error()), "unknown command")
 }
 
 // pageCommands returns what adds a page of k to a key of the target, and gives its fields their
@@ -129,7 +128,7 @@ func (p *pair) compareTimes(k *key, page []member, answers bothTimes) error {
 	if err != nil {
 		return err
 	}
-	if err := answers.here.Err; err != nil && !lacksCommand(err) {
+	if err := answers.here.Err; err != nil {
 		return err
 	}
 	for i, m := range page {
