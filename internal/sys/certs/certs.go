@@ -1,6 +1,6 @@
 // Package certs reads certificates and keys for the node, the command line and the SDK. If a file
-// is of no use, the error says what it holds instead, and how to convert it. A file with a damaged
-// block is refused. For each whole block that is not used, the caller gets a warning.
+// is of no use, the error says why. A file with a damaged block is refused. For each whole block
+// that is not used, the caller gets a warning.
 //
 //	pair, err := certs.LoadPair("node.pem", "node.key", func(text string) { log.Warn(text) })
 //	err = certs.ValidityOf(certs.Chain(pair)).Check(time.Now())

@@ -12,7 +12,7 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/certs/certtest"
 )
 
-func TestFileIsReadOrTheErrorSaysWhatItHolds(t *testing.T) {
+func TestFileIsReadOrTheErrorSaysWhatToDo(t *testing.T) {
 	authority := certtest.Authority(t)
 	node := authority.Issue(t, "n1", -time.Hour, time.Hour)
 	cert, key, ca := certtest.Text(t, node.Cert), certtest.Text(t, node.Key), certtest.Text(t, authority.Cert)
@@ -21,7 +21,11 @@ func TestFileIsReadOrTheErrorSaysWhatItHolds(t *testing.T) {
 		{"UTF-16", "\xff\xfe" + strings.Join(strings.Split(cert+ca, ""), "\x00") + "\x00", key, ""},
 		{"indented", "  " + strings.ReplaceAll(cert+ca, "\n", " \r\n  "), key, ""},
 		{"joined without a line end", strings.TrimSpace(cert) + ca, cert + key, ""},
-		{"DER", string(node.Parsed.Raw), key, "is in DER"},
+		{"joined without a line end, before a mark", strings.TrimSpace(cert) + "\ufeff" + ca, key, ""},
+		{"from a web page", "\u00a0" + strings.ReplaceAll(cert+ca, "\n", "\n\n\u00a0"), key, ""},
+		{"a block that is commented out", "# " + strings.ReplaceAll(ca, "\n", "\n# ") + "\n" + cert + ca, key, ""},
+		{"on one line", strings.ReplaceAll(cert, "\n", " "), key, "lost its line ends, at line 1"},
+		{"DER", string(node.Parsed.Raw), key, "openssl x509 -inform der"},
 		{"PKCS #12", "\x30\x05\x02\x01\x03\x30\x00", key, "PKCS #12"},
 		{"base64", base64.StdEncoding.EncodeToString([]byte(cert)), key, "base64 -d"},
 		{"cut off", cert[:100], key, "cut off"},
@@ -61,7 +65,7 @@ func TestNoPartOfAFileIsLeftOutWithoutAWord(t *testing.T) {
 		"comments":         {text: "# one\n" + ca + "subject=two\n" + ca},
 		"cut off":          {text: ca + ca[:100], refusal: second},
 		"cut off between":  {text: ca + ca[:100] + "\n" + ca, refusal: second},
-		"no beginning":     {text: ca + body, refusal: "damaged"},
+		"no beginning":     {text: ca + body, refusal: fmt.Sprint("line ", strings.Count(key+ca+body, "\n"))},
 		"not base64":       {text: ca + strings.Replace(ca, "\nM", "\n?", 1) + ca, refusal: second},
 		"no certificate":   {text: ca + strings.Replace(ca, "\nM", "\nA", 1), warning: second + `: the "CERTIFICATE" is not used: x509`},
 		"revocations":      {text: ca + strings.ReplaceAll(ca, "CERTIFICATE", "X509 CRL"), warning: "revoked certificates are accepted"},

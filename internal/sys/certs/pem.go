@@ -1,20 +1,28 @@
 package certs
 
-// This file splits a file into its blocks of PEM. Package pem alone would pass over a damaged one.
+// This file reads the blocks of a PEM file, and notes which of them are used.
 
 import (
+	"bytes"
 	"crypto/x509"
-	"encoding/asn1"
 	"encoding/pem"
 	"errors"
 	"fmt"
 	"io/fs"
+	"regexp"
 	"strings"
 
 	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
-const beginMark, endMark = "-----BEGIN", "-----END"
+const beginMark, endMark = "\n-----BEGIN", "\n-----END"
+
+// Package pem finds a block only at the beginning of a line. But people indent blocks, as in YAML,
+// and files that were joined have byte order marks inside, or lack the line end between them.
+var (
+	padding = regexp.MustCompile(`(?m)^[\pZ\t\x{200b}]+|[\pZ\t\x{200b}]+$|\x{feff}`)
+	joined  = strings.NewReplacer("----------BEGIN", "-----"+beginMark)
+)
 
 // pemFile has at least one block.
 type pemFile struct {
@@ -39,76 +47,39 @@ func readPEM(path string) (*pemFile, error) {
 		return nil, err
 	}
 	f := &pemFile{path: path}
-	damaged := f.split(input.Decode(data))
-	switch {
-	case len(f.blocks) == 0 && damaged == 0:
-		return nil, fmt.Errorf("%s %s", path, notPEM(data))
+	text := joined.Replace(padding.ReplaceAllString(input.Decode(data), ""))
+	switch damaged := f.split(text); {
 	case damaged != 0:
 		return nil, fmt.Errorf("%s has PEM that is cut off, is damaged, or has lost its line ends, at line %d", path, damaged)
+	case input.Trim(text) == "":
+		return nil, fmt.Errorf("%s is empty", path)
+	case len(f.blocks) == 0:
+		return nil, fmt.Errorf(`%s has no PEM: no line begins with -----BEGIN. Convert DER with "openssl x509 -inform der" or "openssl pkey -inform der", `+
+			`PKCS #12 with "openssl pkcs12 -nodes", and base64 with "base64 -d"`, path)
 	}
 	return f, nil
 }
 
-// split returns the line of the first block that is damaged, or 0. Lines may be indented, as in
-// YAML. Files that were joined have byte order marks inside, or lack the line end between them.
+// split returns the line of the first damage, or 0. It decodes each block by itself, because
+// pem.Decode passes over a damaged block if a whole one follows.
 func (f *pemFile) split(text string) (damaged int) {
-	repair := strings.NewReplacer("\ufeff", "", "-----"+beginMark, "-----\n"+beginMark)
-	var open []byte // the lines of the block that has begun
-	var begin int
-	for i, joined := range strings.Split(text, "\n") {
-		number := i + 1
-		for line := range strings.Lines(repair.Replace(joined)) {
-			line = input.Trim(line)
-			switch begins := strings.HasPrefix(line, beginMark); {
-			case begins && open != nil:
-				return begin
-			case begins:
-				open, begin = []byte(line+"\n"), number
-			case open != nil:
-				open = append(open, line+"\n"...)
-			case strings.HasPrefix(line, endMark):
-				return number
-			default:
-				f.binary = f.binary || strings.ContainsAny(line, "\x01\x02\x03")
+	line := 0
+	for i, piece := range strings.Split("\n"+text, beginMark) {
+		rest := []byte(piece)
+		if i > 0 {
+			var decoded *pem.Block
+			if decoded, rest = pem.Decode([]byte(beginMark + piece)); decoded == nil {
+				return line
 			}
-			if !strings.HasPrefix(line, endMark) {
-				continue
-			}
-			decoded, _ := pem.Decode(open)
-			if decoded == nil {
-				return begin
-			}
-			f.blocks, open = append(f.blocks, block{Block: decoded, line: begin}), nil
+			f.blocks = append(f.blocks, block{Block: decoded, line: line})
 		}
-	}
-	if open != nil {
-		return begin
+		line += strings.Count(piece, "\n") + 1
+		if _, after, found := strings.Cut("\n"+string(rest), endMark); found { // a block has lost its beginning
+			return line - 1 - strings.Count(after, "\n")
+		}
+		f.binary = f.binary || bytes.ContainsAny(rest, "\x01\x02\x03")
 	}
 	return 0
-}
-
-// notPEM says what a file without PEM holds.
-func notPEM(data []byte) string {
-	var pkcs12 struct {
-		Version int
-		Content asn1.RawValue
-	}
-	if _, err := asn1.Unmarshal(data, &pkcs12); err == nil && pkcs12.Version == 3 {
-		return `is in PKCS #12, and PEM is needed: "openssl pkcs12 -nodes -in FILE" converts it`
-	}
-	var der asn1.RawValue
-	if rest, err := asn1.Unmarshal(data, &der); err == nil && len(rest) == 0 && der.Tag == asn1.TagSequence {
-		return `is in DER, and PEM is needed: "openssl x509 -inform der -in FILE" converts a certificate, "openssl pkey -inform der -in FILE" a key`
-	}
-	switch text := input.Trim(input.Decode(data)); {
-	case text == "":
-		return "is empty"
-	case strings.HasPrefix(text, "LS0tLS1CRUdJTi"): // -----BEGIN
-		return `is PEM that was encoded once more: "base64 -d FILE" decodes it`
-	case strings.Contains(text, "-----BEGIN"):
-		return "has PEM that is cut off, or has lost its line ends"
-	}
-	return "holds no certificate in PEM, and no key"
 }
 
 // takeCertificates skips those that Go cannot parse, as long as one is left: bundles have such.
