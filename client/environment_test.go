@@ -57,7 +57,7 @@ func TestProgramsNeedNoSettingsOfTheirOwn(t *testing.T) {
 	}
 	t.Setenv("RAFTCASK_TLS_CAFILE", "")
 	t.Setenv("RAFTCASK_CLIENT_FILE", write("unknown", "RAFTCASK_URL=https://wiki.example\nRAFTCASK_TLS=true\n"))
-	if o, err := FromEnvironment(); err == nil || !strings.Contains(err.Error(), "line 1: unknown name RAFTCASK_URL") {
+	if o, err := FromEnvironment(); err == nil || !strings.Contains(err.Error(), "line 1: RAFTCASK_URL is no setting") {
 		t.Errorf("with an unknown name: %+v, %v", o, err)
 	}
 	t.Setenv("RAFTCASK_CLIENT_FILE", write("other", "PATH=/\n"))

@@ -98,7 +98,8 @@ func calendarTime(text string, now time.Time) (time.Time, bool) {
 		"2006/01/02 15:04:05", "2 Jan 2006 15:04:05", "Mon, 2 Jan 2006 15:04:05", "Mon Jan 2 15:04:05 MST 2006")
 }
 
-// parseAny tries each layout without a zone, and with each form of one.
+// parseAny tries each layout without a zone, and with each form of one. People paste times from
+// date(1), logs, databases and HTTP headers, and package time reads one spelling in a call.
 func parseAny(text string, now time.Time, layouts ...string) (time.Time, bool) {
 	for _, layout := range layouts {
 		for _, zone := range []string{"", "Z07:00", " Z07:00", "Z0700", " Z0700", "Z07", " MST", " Z0700 MST"} {

@@ -1,8 +1,8 @@
 package bulk
 
-// This file decides whether the values of JSON rows are base64 or plain text. Consul writes base64,
-// but other tools use its field names with plain values, and words such as true and 8080 are valid
-// base64. A file is refused unless its values tell.
+// This file refuses JSON whose values contradict its fields. Rows with "flags" are Consul's, whose
+// values are base64. But other tools use these fields with plain values, or write base64 without
+// them, and words such as true and 8080 are valid base64.
 
 import (
 	"cmp"
@@ -13,22 +13,13 @@ import (
 	"strings"
 )
 
-const plainForms = `a list, and rows with "flags", are Consul's form, whose values are base64; for plain text, give --format jsonl`
+const chooseEncoding = "give --format jsonl to store the values as they are written, or --format consul to decode them"
 
-var errNotBase64 = errors.New("not base64")
-
-// base64Values collects the signs that the values of a file are not what its form says.
-type base64Values struct {
-	flags bool // some row has flags, as all that Consul writes have
-
-	// These are about the values that are read as base64.
-	word     string // the first key whose value looks like a word or a number, and does not decode to text
-	unproven string // the first key whose value may as well be plain text
-	proven   bool   // some value can only be base64
-
-	// These are about the values that are read as text.
-	plain, likeEncoded int
-	surelyEncoded      bool
+// doubt says whether the values that are read in one way, as base64 or as text, may be meant the
+// other way.
+type doubt struct {
+	key     string // the first one whose value may be
+	refuted bool   // some value cannot be
 }
 
 // maxWordBytes is the longest text that counts as a word or a number: a SHA-512 in hex.
@@ -38,27 +29,40 @@ var wordOrNumber = regexp.MustCompile(`^([A-Z]?[a-z/]+[0-9]*|[0-9a-f]+|[A-Z]+)$`
 
 func isWord(text string) bool { return len(text) <= maxWordBytes && wordOrNumber.MatchString(text) }
 
-// note takes a value as it stands in the file, and decoded.
-func (b *base64Values) note(key, written string, value []byte) {
-	switch word, text := isWord(written), isText(string(value)); {
-	case len(value) == 0:
-	case word && !text:
-		b.word = cmp.Or(b.word, key)
-	case !word && (text || strings.HasSuffix(written, "=")):
-		b.proven = true
-	default:
-		b.unproven = cmp.Or(b.unproven, key)
-	}
+// isSurelyBase64 reports whether nobody would write a value so, unless it is to be decoded.
+func isSurelyBase64(written string, decoded []byte) bool {
+	return !isWord(written) && (isText(string(decoded)) || strings.HasSuffix(written, "="))
 }
 
-func (b *base64Values) notePlain(value []byte) {
-	if len(value) == 0 {
+// decodeValue reads the value of one of Consul's rows.
+func (p *dumpParser) decodeValue(r *row) ([]byte, error) {
+	value, err := base64.StdEncoding.DecodeString(string(plainValue(r.Value)))
+	if err != nil || r.Value.Kind() != '"' {
+		return nil, fmt.Errorf(`the value of %.100q is not base64, as in Consul's rows with "flags"; for plain text, give --format jsonl`, r.Key)
+	}
+	switch written := string(r.Value[1 : len(r.Value)-1]); { // with its escapes: see encodeConsul
+	case p.asked != "" || len(value) == 0:
+	case isWord(written) && !isText(string(value)):
+		return nil, fmt.Errorf("the value of %.100q does not decode to text, so it seems to be no base64: %s", r.Key, chooseEncoding)
+	case isSurelyBase64(written, value):
+		p.asBase64.refuted = true
+	default:
+		p.asBase64.key = cmp.Or(p.asBase64.key, r.Key)
+	}
+	return value, nil
+}
+
+// notePlain takes a value that is read as text. In a list, as Consul writes one, the base64 of any
+// bytes raises a doubt. On lines, only that of text does.
+func (p *dumpParser) notePlain(key string, value []byte, listed bool) {
+	if p.asPlain.refuted {
 		return
 	}
-	b.plain++
-	if decoded, err := base64.StdEncoding.Strict().DecodeString(string(value)); err == nil && isText(string(decoded)) {
-		b.likeEncoded++
-		b.surelyEncoded = b.surelyEncoded || !isWord(string(value))
+	switch decoded, err := base64.StdEncoding.Strict().DecodeString(string(value)); {
+	case err != nil, !listed && !isText(string(decoded)):
+		p.asPlain.refuted = true
+	case len(value) > 0 && isSurelyBase64(string(value), decoded):
+		p.asPlain.key = cmp.Or(p.asPlain.key, key)
 	}
 }
 
@@ -67,17 +71,16 @@ var consulLayout = regexp.MustCompile(`^\s*\[\r?\n\t\{\r?\n\t\t"key": ".*",\r?\n
 
 // checkBase64 refuses a file whose values may be meant the other way.
 func (p *dumpParser) checkBase64() error {
-	const choose = "give --format jsonl to store the values as they are written, or --format consul to decode them"
-	switch b := p.encoded; {
-	case b.word != "":
-		p.at = p.seen[b.word]
-		return fmt.Errorf("the value of %.100q does not decode to text, so it seems to be %w: %s", b.word, errNotBase64, choose)
-	case b.unproven != "" && !b.proven && !consulLayout.MatchString(p.text):
-		p.at = p.seen[b.unproven]
-		return fmt.Errorf("the value of %.100q may be plain text or base64: %s", b.unproven, choose)
-	case b.surelyEncoded && b.likeEncoded == b.plain:
+	if p.textInList && p.format == formatConsul {
 		p.at = 0
-		return errors.New("all values look like base64: " + choose)
+		return errors.New(`only some rows have Consul's field "flags": ` + chooseEncoding)
+	}
+	p.asBase64.refuted = p.asBase64.refuted || consulLayout.MatchString(p.text)
+	for _, d := range []doubt{p.asBase64, p.asPlain} {
+		if d.key != "" && !d.refuted {
+			p.at = p.seen[d.key]
+			return fmt.Errorf("the value of %.100q may be plain text or base64: %s", d.key, chooseEncoding)
+		}
 	}
 	return nil
 }

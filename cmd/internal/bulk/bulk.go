@@ -43,7 +43,7 @@ const maxValueBytes = 64 << 20
 type options struct {
 	cli.Connection
 	prefix  string
-	format  string // "": by the contents
+	format  string // "": by the header or the fields
 	links   bool   // symbolic links are followed
 	follow  bool   // the changes of a server are followed; see cli.Move
 	replace bool
@@ -60,7 +60,7 @@ func (o *options) register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&o.prefix, "prefix", "", "text in front of each key")
 	f.Var(flagset.Choice(&o.format, formatConsul, formatLines, formatCSV, formatTSV, formatMap, formatRawTSV, formatList, formatEtcd),
-		"format", "`format` of the file: consul, jsonl, csv, tsv, map, raw-tsv, list or etcd (default: by its contents)")
+		"format", "`format` of the file: consul, jsonl, csv, tsv, map, raw-tsv, list or etcd (default: by its header or fields)")
 	f.BoolVar(&o.links, "follow-links", false, "follow symbolic links that stay inside the directory")
 	f.Var(flagset.Count(&o.workers, 1, 1024), "workers", "files, or batches of keys, that are processed at the same time")
 	o.redis.Register(f)

@@ -337,9 +337,8 @@ func (e *treeExport) mark(path string, value []byte) error {
 	const text = "raftcask export wrote this directory. Its files are values, whatever they look like.\n"
 	refused := len(value) > redismove.LeastBitmapBytes
 	if !refused {
-		var found inspection
-		foreign := found.file(filepath.Base(path), bytes.NewReader(value), 0)
-		refused = foreign != "" || found.hasUsers
+		foreign, hasUsers := inspect(filepath.Base(path), bytes.NewReader(value))
+		refused = foreign != "" || hasUsers
 	}
 	for ; path != "."; refused = false {
 		path = filepath.Dir(path)

@@ -1,10 +1,10 @@
 package bulk
 
-// This file reads dumps, which are files of keys. Unless --format names their form, it knows that
-// by their contents, not by their names. json.go and table.go have the forms.
+// This file reads dumps, which are files of keys. Unless --format names their form, the
+// fields of their JSON or the header of their table do. The values never choose a form: they can
+// only get a file refused. json.go and table.go have the forms.
 
 import (
-	"encoding/json"
 	"encoding/json/jsontext"
 	"errors"
 	"fmt"
@@ -48,7 +48,7 @@ var formatNames = map[string]string{
 	formatCSV:    "CSV with a header",
 	formatTSV:    "tab-separated values with a header, in which quotes enclose a cell",
 	formatMap:    "a JSON map from keys to values",
-	formatRawTSV: "tab-separated values with a header, in which quotes are plain characters",
+	formatRawTSV: "a table with a header, in which quotes are plain characters",
 	formatList:   `the output of "raftcask list --values", without a header`,
 	formatEtcd:   "the JSON of etcdctl",
 }
@@ -87,9 +87,8 @@ type dumpParser struct {
 	now         time.Time // keys that expire earlier are left out
 
 	text   string
-	d      *json.Decoder
+	d      *jsontext.Decoder
 	at     int            // where the element begins that is being read
-	top    int            // where the outermost JSON value around that element begins
 	seen   map[string]int // where each key is
 	valued bool           // some key of etcd has a value
 	dumped bool           // some row is from "cask dump --live"
@@ -99,13 +98,14 @@ type dumpParser struct {
 	deleted map[string]bool   // of a watch: the other keys
 	unknown []string          // fields of rows that mean nothing
 	unsaid  int               // warnings beyond maxWarnings
-	plain   bool              // no value is base64, although the rows stand in a list
-	encoded base64Values
+
+	textInList        bool // a row of a list was read as text
+	asBase64, asPlain doubt
 }
 
 var errNoDump = errors.New("it is not a directory, and no file of keys")
 
-// parseDump checks all of a file, in the given format or else in the one that it seems to have. It
+// parseDump checks all of a file, in the given format or else in the one that it declares. It
 // puts prefix before each key. Its error names the place.
 func parseDump(data []byte, format, prefix string, maxValue int) (dump, error) {
 	if err := input.CheckUTF16(data); err != nil {
@@ -118,18 +118,9 @@ func parseDump(data []byte, format, prefix string, maxValue int) (dump, error) {
 
 // parseText is parseDump for decoded text that follows some lines of its file.
 func parseText(text string, linesBefore int, format, prefix string, maxValue int, now time.Time) (dump, error) {
-	read := func(plain bool) (*dumpParser, error) {
-		p := &dumpParser{asked: format, prefix: prefix, maxValue: maxValue, text: text, linesBefore: linesBefore, now: now, plain: plain, seen: map[string]int{}}
-		p.lacking, p.events, p.deleted = map[string]string{}, map[string]pair{}, map[string]bool{}
-		return p, p.parse()
-	}
-	p, err := read(format == formatLines)
-	if format == "" && errors.Is(err, errNotBase64) && !p.encoded.flags {
-		// People write such lists by hand. But Consul's form with one damaged value stays refused.
-		if again, failed := read(true); !again.encoded.flags && 2*again.encoded.likeEncoded < max(again.encoded.plain, 1) {
-			p, err = again, failed
-		}
-	}
+	p := &dumpParser{asked: format, prefix: prefix, maxValue: maxValue, text: text, linesBefore: linesBefore, now: now, seen: map[string]int{}}
+	p.lacking, p.events, p.deleted = map[string]string{}, map[string]pair{}, map[string]bool{}
+	err := p.parse()
 	for _, key := range slices.Sorted(maps.Keys(p.lacking)) {
 		p.problems = append(p.problems, printable(prefix+key)+": "+p.lacking[key])
 	}
@@ -139,22 +130,12 @@ func parseText(text string, linesBefore int, format, prefix string, maxValue int
 	if err == nil || errors.Is(err, errNoDump) {
 		return p.dump, err
 	}
-	_, malformed := errors.AsType[*json.SyntaxError](err)
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || malformed && endsEarly(p.text[p.top:]) {
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		p.at, err = len(p.text), errors.New("the file ends too early")
-	} else if malformed {
-		// A decoder does not count the bytes of the tokens that it has returned.
-		if whole, ok := errors.AsType[*json.SyntaxError](json.Unmarshal([]byte(p.text[p.top:]), new(struct{}))); ok {
-			p.at, err = p.top+max(int(whole.Offset)-1, 0), whole
-		}
+	} else if malformed, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
+		p.at, err = int(malformed.ByteOffset), fmt.Errorf("bad JSON: %w", malformed.Err)
 	}
 	return dump{}, fmt.Errorf("%s: %w", p.place(p.at), err)
-}
-
-// endsEarly reports whether a text ends inside its first JSON value.
-func endsEarly(text string) bool {
-	err := jsontext.NewDecoder(strings.NewReader(text), jsontext.AllowDuplicateNames(true)).SkipValue()
-	return errors.Is(err, io.ErrUnexpectedEOF)
 }
 
 func (p *dumpParser) place(offset int) string {
@@ -190,30 +171,24 @@ func (p *dumpParser) parse() error {
 	case jsonBeginning.MatchString(rest):
 		return p.json()
 	}
-	exact := p.text
-	p.text = input.UnixLines(exact)
 	h, found := findHeader(p.text, csvSeparators)
-	if isListing(p.text, h, found) && (!found || !blank(p.text[:h.offset])) {
-		return p.refuseBare(`a table without a header, such as the text of "raftcask list --values",`, formatList)
-	}
-	if found {
-		p.text = exact // a value keeps its line ends
-		h, _ = findHeader(exact, csvSeparators)
+	switch title := p.text[:h.offset]; {
+	case (!found || !blank(title)) && isListing(p.text, title):
+		return p.refuseBare(`a table that does not begin with the header key and value, such as the text of "raftcask list --values",`, formatList)
+	case found:
 		return p.table(h)
-	}
-	rest = strings.TrimLeft(p.text, jsonSpace)
-	if what := foreignText(rest); what != "" {
-		return fmt.Errorf("%w: %s", errNoDump, what)
-	}
-	if rest[0] == '[' || rest[0] == '{' {
+	case rest[0] == '[' || rest[0] == '{':
 		return p.json() // names the mistake
 	}
-	return fmt.Errorf(`%w: %s has %.20q; import reads JSON, JSON lines, and CSV below a header such as key,value`,
-		errNoDump, p.place(len(p.text)-len(rest)), rest)
+	return fmt.Errorf(`%w: %s has %.20q, which is neither JSON nor a header with the columns key and value; `+
+		`convert YAML and other forms to a JSON map, or to CSV below the line key,value`, errNoDump, p.place(len(p.text)-len(rest)), rest)
 }
 
-// csvSeparators are tried in this order.
-const csvSeparators = ",;\t|"
+// The separators of a table are tried in this order.
+const (
+	csvSeparators = ",;\t|"
+	rawSeparators = "\t|"
+)
 
 func (p *dumpParser) parseAsAsked() error {
 	separators := "\t"
@@ -223,7 +198,9 @@ func (p *dumpParser) parseAsAsked() error {
 		return p.listing()
 	case formatCSV:
 		separators = csvSeparators
-	case formatTSV, formatRawTSV:
+	case formatRawTSV:
+		separators = rawSeparators
+	case formatTSV:
 	default:
 		return p.json()
 	}

@@ -40,7 +40,7 @@ func TestDumpsAreReadHoweverTheyWereSaved(t *testing.T) {
 		crlf := strings.ReplaceAll(text, "\n", "\r\n")
 		for form, data := range map[string][]byte{
 			"plain": []byte(text), "BOM": []byte("\ufeff" + text), "CRLF": []byte(crlf), "blank lines": []byte("\n\n" + text + "\n "),
-			"PowerShell": inUTF16("\ufeff"+crlf, binary.LittleEndian), "UTF-16 without BOM": inUTF16(text, binary.BigEndian),
+			"PowerShell": inUTF16("\ufeff"+crlf, binary.LittleEndian), "big-endian": inUTF16("\ufeff"+text, binary.BigEndian),
 		} {
 			got, err := parseDump(data, "", "p/", 10)
 			if got.warnings = nil; err != nil || !reflect.DeepEqual(got, want) {
@@ -54,12 +54,12 @@ func TestBadDumpIsRefusedWithItsPlace(t *testing.T) {
 	second := func(element string) string { return "[\n{\"key\":\"a\",\"value\":\"\"},\n  " + element + "\n]" }
 	for text, want := range map[string]string{
 		"":                                "it is empty",
-		"key=value":                       "name=value",
+		"key=value":                       "neither JSON nor a header",
 		consulDump[:len(consulDump)-3]:    "line 11, column 3: the file ends too early",
 		consulDump + consulDump:           "line 13, column 1: text follows",
 		etcdDump + etcdDump:               "line 2, column 1: text follows",
-		second(`{"key":"b" "value":""}`):  "line 3, column 14: invalid character",
-		second(`{"key":"b","value":""},`): "line 4, column 1: invalid character",
+		second(`{"key":"b" "value":""}`):  "line 3, column 14: bad JSON: invalid character",
+		second(`{"key":"b","value":""},`): "line 3, column 25: bad JSON: invalid character ','",
 		second(`{"key":"b","flags":0,"value":"x y"}`): `line 3, column 3: the value of "b" is not base64`,
 		second(`{"key":"b"}`):                         `line 3, column 3: the key "b" has no value`,
 		second(`{"value":""}`):                        "line 3, column 3: the key is missing",
@@ -67,12 +67,16 @@ func TestBadDumpIsRefusedWithItsPlace(t *testing.T) {
 		second(`{"key":"a","value":""}`):              `line 3, column 3: the key "a" is at line 2, column 1 too`,
 		second("{\"key\":\"\xf6\"}"):                  "line 3, column 11: this is not UTF-8",
 
-		second(`{"key":"\ud800","value":""}`):                                           "U+FFFD",
+		second(`{"key":"\ud800","value":""}`):                                           "line 3, column 11: bad JSON: invalid surrogate pair",
 		second(`{"key":"b","value":"","flags":-1}`):                                     "the field flags must be a whole number",
 		second(`{"key":"b","value":"","key":"c","value":""}`):                           `line 3, column 3: an object has the field "key" twice`,
+		second(`{"key":"b","value":"","VALUE":"1"}`):                                    `an object has the field "VALUE" twice`,
+		second(`{"key":"b","value":"","session":1}`):                                    "the field session must be text",
+		second(`{"key":"b","flags":0,"value":""}`):                                      `only some rows have Consul's field "flags"`,
+		`{"header":{},"kvs":[{"key":"YQ==","ttl":5}]}`:                                  `unknown field "ttl"`,
 		second(`{"key":true,"value":""}`):                                               "a key must be text or a number",
 		second(`{"key":"b","value":"","namespace":"x"}`):                                "namespace",
-		second(`{"key":"b","value":"MDEyMzQ1Njc4OTA="}`):                                "has 11 bytes, the cluster's limit is 10",
+		second(`{"key":"b","flags":0,"value":"MDEyMzQ1Njc4OTA="}`):                      "has 11 bytes, the cluster's limit is 10",
 		second(`{"key":"\u0000raftcask:users","value":""}`):                             "reserved",
 		second(fmt.Sprintf(`{"key":%q,"value":""}`, strings.Repeat("k", 1<<16))):        "has 65536 bytes",
 		`{"header":{},"kvs":[{"key":"YQ==","value":"YQ=="}],"more":true,"count":9}`:     "without --limit",

@@ -3,10 +3,6 @@ package bulk
 // This file recognizes what people give to import by mistake, and says what to do with it.
 
 import (
-	"archive/tar"
-	"archive/zip"
-	"bufio"
-	"bytes"
 	"io"
 	"os"
 	"path/filepath"
@@ -14,7 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/raftcask/raftcask/cmd/internal/compressed"
 	"github.com/raftcask/raftcask/internal/data/rdb"
 	"github.com/raftcask/raftcask/internal/sys/input"
 )
@@ -28,7 +23,6 @@ const (
 var (
 	backupHead = regexp.MustCompile(`^(RCASKSEG|raftcask (manifest|history) )`)
 	backupName = regexp.MustCompile(`^(MANIFEST|HISTORY|.*\.seg)$`)
-	redisName  = regexp.MustCompile(`\.(rdb|aof)($|\.|[-_]\d)`)
 	shownUsers = regexp.MustCompile(`^ *1\) "user `)
 )
 
@@ -57,32 +51,6 @@ func foreignFile(head string) string {
 	return ""
 }
 
-// foreignTexts are tried in order on text that has none of the forms that import reads.
-var foreignTexts = []struct {
-	form *regexp.Regexp
-	what string
-}{
-	{regexp.MustCompile(`^<`), "it is XML or HTML; if it is a workbook, save the sheet as CSV"},
-	{regexp.MustCompile("^```"), "it is Markdown: remove the lines with ```"},
-	{regexp.MustCompile(`^((//|/\*|#).*\n\s*)+[\[{]\s*["{]`), "it begins with a comment, and JSON has none: remove it"},
-	{regexp.MustCompile(`^(reset\n|(set|del|expired)\t)`), `it is the text of "raftcask watch": give that --output json`},
-	{regexp.MustCompile(`(?m)^(port \d+|bind [\d.:*-]+.*|(aclfile|dbfilename) \S+)$`), `it has the settings of Redis, and no users; if it names an aclfile, import that`},
-	{shownUsers, `it has users as redis-cli shows them: pipe "redis-cli ACL LIST" into "raftcask import -"`},
-	{regexp.MustCompile(`^(#.*\n|\n)*(---|%YAML|(- )?[\w./"'-]+:( |\n))`), `it is YAML: convert it to a JSON map, as "yq -o json" does; a node's settings go to "raftcask serve --config"`},
-	{regexp.MustCompile(`^([#;].*\n|\n|\[[\w. -]+\]\n)*(export )?[\w./-]+ ?=`), "it has lines of the form name=value, whose quoting differs between programs: convert it to a JSON map or to CSV"},
-	{regexp.MustCompile(`^\[\s*"`), `it is a list of names without values; GET /v1/kv/ has the values with ?recurse`},
-}
-
-// foreignText says what a text is. It returns "" if it does not know.
-func foreignText(text string) string {
-	for _, foreign := range foreignTexts {
-		if foreign.form.MatchString(text[:min(len(text), 1<<16)]) {
-			return foreign.what
-		}
-	}
-	return ""
-}
-
 // foreignDirectory says which database keeps its data in dir. It returns "" for other directories.
 func foreignDirectory(dir string) string {
 	has := func(name string) bool {
@@ -100,60 +68,18 @@ func foreignDirectory(dir string) string {
 	return ""
 }
 
-// inspection checks one file of a tree by its bytes, and those of the archives in it.
-type inspection struct {
-	hasUsers bool     // of Redis
-	spent    [4]int64 // the unpacked bytes, by the depth of nesting; it reads maxValueBytes at each
-}
-
-// file says what to do with the directory of a file, if the file has the data of a database.
-// Whoever stores the file reports the errors of reading it.
-func (in *inspection) file(path string, from io.Reader, depth int) string {
-	name := filepath.Base(path)
-	if depth == len(in.spent) || in.spent[depth] == maxValueBytes {
-		return ""
-	}
-	buffered := bufio.NewReader(from)
-	unpacked, unknownPacking := compressed.Open(buffered)
-	if unknownPacking != nil {
-		unpacked = buffered // Open has only peeked
-	}
-	data, err := io.ReadAll(io.LimitReader(unpacked, maxValueBytes-in.spent[depth]))
-	in.spent[depth] += int64(len(data))
-	isOpaque := err != nil || unknownPacking != nil
-	hasSuffix := redisName.MatchString(strings.TrimSuffix(name, filepath.Ext(name)))
+// inspect checks the beginning of one file of a tree. If the file has the data of a database,
+// foreign says what to do with its directory. Whoever stores the file reports the errors of reading
+// it.
+func inspect(path string, from io.Reader) (foreign string, hasUsers bool) {
+	head := unpackedHead(from, maxUsersBytes) // redis.conf has its users far below its first line
 	switch {
-	case isOfRedis(data) && depth > 0:
-		return "this is data of Redis"
-	case isOfRedis(data):
-		return redisDirectory(path, data)
-	case depth == 0 && backupName.MatchString(name) && backupHead.Match(data):
-		return useRestore + `; if its MANIFEST is lost, "raftcask cask salvage" saves what it has`
-	case in.archiveHasData(data, depth+1):
-		return printable(name) + " is an archive with data of Redis: unpack it, and give its directory to import"
-	case isOpaque && redisName.MatchString(name), hasSuffix && bytes.IndexByte(data, 0) >= 0:
-		return printable(name) + " seems to have data of Redis, packed or encrypted: unpack it, and give its directory to import"
+	case isOfRedis(head):
+		return redisDirectory(path, head), false
+	case backupName.MatchString(filepath.Base(path)) && backupHead.Match(head):
+		return useRestore + `; if its MANIFEST is lost, "raftcask cask salvage" saves what it has`, false
 	}
-	in.hasUsers = in.hasUsers || shownUsers.Match(data) || hasUserLine(input.Decode(data))
-	return ""
-}
-
-// archiveHasData inspects the members of data, if that is a tar or a zip archive.
-func (in *inspection) archiveHasData(data []byte, depth int) bool {
-	members := tar.NewReader(bytes.NewReader(data))
-	for header, err := members.Next(); err == nil; header, err = members.Next() {
-		if in.file(header.Name, members, depth) != "" {
-			return true
-		}
-	}
-	archive, err := zip.NewReader(bytes.NewReader(data), int64(len(data)))
-	return err == nil && slices.ContainsFunc(archive.File, func(member *zip.File) bool {
-		contents, err := member.Open() // it holds nothing but memory
-		if err != nil {
-			return redisName.MatchString(member.Name)
-		}
-		return in.file(member.Name, contents, depth) != ""
-	})
+	return "", shownUsers.Match(head) || hasUserLine(input.Decode(head))
 }
 
 // isClutter reports whether a file or directory was put there by version control or a file manager.

@@ -4,23 +4,31 @@ package bulk
 // values; and the answer of etcd.
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/base64"
-	"encoding/json"
+	jsonv1 "encoding/json"
 	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"reflect"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
-
-	"github.com/raftcask/raftcask/internal/sys/input"
 )
+
+const jsonSpace = " \t\r\n"
+
+// newDecoder accepts a name that an object has twice. Those who read its values refuse that: add
+// names both places of a key, and decodeFields the field.
+func newDecoder(text string) *jsontext.Decoder {
+	return jsontext.NewDecoder(strings.NewReader(text), jsontext.AllowDuplicateNames(true))
+}
 
 // mark notes that the next element begins here.
 func (p *dumpParser) mark() {
@@ -28,7 +36,7 @@ func (p *dumpParser) mark() {
 }
 
 func (p *dumpParser) json() (err error) {
-	p.d = json.NewDecoder(strings.NewReader(p.text))
+	p.d = newDecoder(p.text)
 	p.mark()
 	switch listed := strings.HasPrefix(p.text[p.at:], "["); {
 	case (p.asked == formatMap || p.asked == formatEtcd) && !strings.HasPrefix(p.text[p.at:], "{"):
@@ -74,14 +82,25 @@ func (p *dumpParser) json() (err error) {
 // exportedMap matches the beginning of a map that export has written, whatever its keys are called.
 var exportedMap = regexp.MustCompile(`^\{\r?\n\t"`)
 
+// maxFields is more than any row has. An object with more fields is a map.
+const maxFields = 256
+
 // objects tells the form by the fields of the first object.
 func (p *dumpParser) objects() error {
-	text, first, onlyText := p.text[p.at:], map[string]string{}, true
-	fields := 0
-	for name, value := range fieldsOf(text) {
-		if first[name], onlyText, fields = value, onlyText && value[0] == '"', fields+1; fields > maxFields {
-			return p.plainMap()
+	ahead := dumpParser{text: p.text, d: newDecoder(p.text)}
+	first, onlyText := map[string]string{}, true
+	err := ahead.eachField(func(name string) error {
+		value, err := ahead.d.ReadValue()
+		first[strings.ToLower(name)], onlyText = string(value), onlyText && value.Kind() == '"'
+		if len(first) > maxFields {
+			return errWide
 		}
+		return err
+	})
+	if errors.Is(err, errWide) {
+		return p.plainMap()
+	} else if err != nil {
+		return err
 	}
 	count := func(names ...string) (n int) {
 		for _, name := range names {
@@ -91,9 +110,9 @@ func (p *dumpParser) objects() error {
 		}
 		return n
 	}
-	several, kind := strings.HasPrefix(strings.TrimLeft(text[valueLength(text):], jsonSpace), "{"), first["kind"]
+	several, kind := ahead.d.PeekKind() == '{', first["kind"]
 	switch {
-	case onlyText && !several && exportedMap.MatchString(text):
+	case onlyText && !several && exportedMap.MatchString(p.text[p.at:]):
 		return p.plainMap()
 	case strings.HasPrefix(first["header"], "{"), strings.HasPrefix(first["kvs"], "["):
 		return p.etcd()
@@ -113,90 +132,96 @@ func (p *dumpParser) objects() error {
 	return p.plainMap()
 }
 
-func (p *dumpParser) lines() error {
-	for p.d.More() {
+// eachField passes the name of each field of the next object to read, which must read the value.
+func (p *dumpParser) eachField(read func(name string) error) error {
+	if _, err := p.d.ReadToken(); err != nil {
+		return err
+	}
+	for {
 		p.mark()
-		p.top = p.at
-		var element json.RawMessage
-		if err := p.d.Decode(&element); err != nil {
+		name, err := p.d.ReadToken()
+		if err != nil || name.Kind() == '}' {
+			return err
+		}
+		if err := read(name.String()); err != nil {
+			return err
+		}
+	}
+}
+
+func (p *dumpParser) lines() error {
+	for {
+		p.mark()
+		element, err := p.d.ReadValue()
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
 			return err
 		}
 		if err := p.row(element, false); err != nil {
 			return err
 		}
 	}
-	return nil
 }
 
 func (p *dumpParser) plainMap() error {
 	p.format = formatMap
-	if _, err := p.d.Token(); err != nil {
-		return err
-	}
-	for p.d.More() {
-		p.mark()
-		name, err := p.d.Token()
+	return p.eachField(func(key string) error {
+		value, err := p.d.ReadValue()
 		if err != nil {
 			return err
 		}
-		var value json.RawMessage
-		if err := p.d.Decode(&value); err != nil {
-			return err
-		}
-		key, _ := name.(string) // names are strings
 		if value[0] == '{' || value[0] == '[' || value[0] == 'n' {
 			return fmt.Errorf(`the value of %.100q must be text, a number, true or false: write a map without nesting, such as {"db/host": "a"}, or store the file as one value with "raftcask set KEY - < FILE"`, key)
 		}
-		if err := input.CheckJSON([]byte(p.text[p.at:p.d.InputOffset()])); err != nil {
-			return err
-		}
-		if err := p.add(key, plainValue(value), 0, expiry{}); err != nil {
-			return err
-		}
-	}
-	_, err := p.d.Token()
-	return err
+		return p.add(key, plainValue(value), 0, expiry{})
+	})
 }
 
 // plainValue returns the text in a string, and any other JSON as it was written, without spaces.
-func plainValue(value json.RawMessage) []byte {
-	var text string
-	if value == nil || json.Unmarshal(value, &text) == nil {
-		return []byte(text)
+// The decoder has checked the value, so no call fails.
+func plainValue(value jsontext.Value) []byte {
+	switch value.Kind() {
+	case jsontext.KindInvalid, 'n':
+		return []byte{}
+	case '"':
+		text, _ := jsontext.AppendUnquote([]byte{}, value)
+		return text
 	}
-	compact := bytes.NewBuffer(make([]byte, 0, len(value)+1)) // json.Compact would allocate five times that
-	e := jsontext.NewEncoder(compact, jsontext.PreserveRawStrings(true), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
-	_ = e.WriteValue(value) // it has been decoded already
-	return bytes.TrimSuffix(compact.Bytes(), []byte("\n"))
+	compact := value.Clone()
+	_ = compact.Compact()
+	return compact
 }
 
 // row is a key as list, get, watch and export print it, or as Consul and GET /v1/kv do.
 type row struct {
-	Name        keyText `json:"key"`
-	Key         string  `json:"-"` // from Name or KeyBase64
-	KeyBase64   *string `json:"key_base64"`
-	Value       json.RawMessage
+	Name        jsontext.Value `json:"key"` // a string or a number
+	Key         string         `json:"-"`   // from Name or KeyBase64
+	KeyBase64   *string        `json:"key_base64"`
+	Value       jsontext.Value
 	ValueBase64 *string `json:"value_base64"`
 
-	Revision, Cursor json.RawMessage
+	Revision, Cursor jsontext.Value
 	Kind             string // of an event
 
 	Type                             string
-	Length, Field, Member, Score, ID json.RawMessage
-	Fields                           json.RawMessage
-	FieldBase64                      json.RawMessage `json:"field_base64"`
-	MemberBase64                     json.RawMessage `json:"member_base64"`
+	Length, Field, Member, Score, ID jsontext.Value
+	Fields                           jsontext.Value
+	FieldBase64                      jsontext.Value `json:"field_base64"`
+	MemberBase64                     jsontext.Value `json:"member_base64"`
 
 	Encoding string // of "cask dump --live"
 	DB       int
 
-	ExpiresAt json.RawMessage `json:"raftcask_expires_at"`
-	TTL       json.RawMessage `json:"raftcask_ttl"`
-	Lease     json.RawMessage
+	ExpiresAt jsontext.Value `json:"raftcask_expires_at"`
+	TTL       jsontext.Value `json:"raftcask_ttl"`
+	Lease     jsontext.Value
 
 	Flags                               *uint64
 	Namespace, Partition, Session       string
 	LockIndex, CreateIndex, ModifyIndex *uint64
+
+	Others map[string]jsontext.Value `json:",embed"`
 }
 
 // fromAPI reports whether the row is from GET /v1/kv, where null is the empty value.
@@ -204,23 +229,29 @@ func (r *row) fromAPI() bool {
 	return r.LockIndex != nil || r.CreateIndex != nil || r.ModifyIndex != nil
 }
 
-// row reads one key. Its field "value" is base64 if the row is Consul's: if it has flags, or stands
-// in a list. Only raftcask's own rows, whose values are text, have a revision, a kind or a type.
+// row reads one key. Its field "value" is base64 if the row is Consul's: if it has flags, or
+// follows such a row in a list. Only raftcask's own rows, whose values are text, have a revision, a
+// kind or a type.
 func (p *dumpParser) row(element []byte, listed bool) error {
 	var r row
-	if err := json.Unmarshal(element, &r); err != nil {
-		return explained(err)
-	}
-	if err := p.checkFields(element); err != nil {
+	if err := decodeFields(element, &r); err != nil {
 		return err
 	}
-	r.Key, p.encoded.flags = string(r.Name), p.encoded.flags || r.Flags != nil || r.fromAPI()
+	if err := p.noteOthers(r.Others); err != nil {
+		return err
+	}
+	if r.Name != nil && !slices.Contains([]jsontext.Kind{'"', '0', 'n'}, r.Name.Kind()) {
+		return fmt.Errorf("a key must be text or a number, not %.40s", r.Name)
+	}
+	r.Key = string(plainValue(r.Name))
 	if r.Encoding == "base64" {
 		p.dumped = true
 		r.KeyBase64, r.ValueBase64 = new(r.Key), new(string(plainValue(r.Value)))
 		r.Key, r.Value = "", nil
 	}
-	consul := (listed || r.Flags != nil || r.fromAPI() || p.asked == formatConsul) && !p.plain && r.Revision == nil && r.Kind == "" && r.Type == ""
+	own := r.Revision != nil || r.Kind != "" || r.Type != ""
+	declared := r.Flags != nil || r.fromAPI() || listed && p.format == formatConsul
+	consul := !own && (p.asked == formatConsul || p.asked == "" && declared)
 	if consul {
 		p.format = formatConsul
 	}
@@ -265,10 +296,25 @@ func (p *dumpParser) row(element []byte, listed bool) error {
 	case value == nil:
 		return fmt.Errorf("the key %.100q has no value", key)
 	}
-	if !consul && r.Revision == nil && r.Type == "" && r.ValueBase64 == nil {
-		p.encoded.notePlain(value)
+	if !consul && !own && r.ValueBase64 == nil {
+		p.textInList = listed
+		p.notePlain(r.Key, value, listed)
 	}
 	return p.add(r.Key, value, flags, e)
+}
+
+// noteOthers notes the fields of a row that mean nothing, and refuses one that may be about expiry.
+func (p *dumpParser) noteOthers(fields map[string]jsontext.Value) error {
+	for _, written := range slices.Sorted(maps.Keys(fields)) {
+		name := strings.ToLower(written)
+		if mayMeanExpiry(name) && !meansNever(string(plainValue(fields[written]))) {
+			return unclearExpiry("field", name)
+		}
+		if len(p.unknown) < 20 && !slices.Contains(p.unknown, name) {
+			p.unknown = append(p.unknown, name)
+		}
+	}
+	return nil
 }
 
 // valueOf returns nil if the row has no value.
@@ -283,13 +329,7 @@ func (p *dumpParser) valueOf(r *row, encoded bool) ([]byte, error) {
 	case !encoded:
 		return plainValue(r.Value), nil
 	}
-	text := string(plainValue(r.Value))
-	value, err := base64.StdEncoding.DecodeString(text)
-	if err != nil || r.Value[0] != '"' {
-		return nil, fmt.Errorf("the value of %.100q is %w: %s", r.Key, errNotBase64, plainForms)
-	}
-	p.encoded.note(r.Key, string(r.Value[1:len(r.Value)-1]), value)
-	return value, nil
+	return p.decodeValue(r)
 }
 
 // eitherForm returns a key or a value that is given as text, or in its field for base64.
@@ -346,91 +386,84 @@ func isText(text string) bool {
 // list passes each element of a list to read.
 func (p *dumpParser) list(read func(element []byte) error) error {
 	p.mark()
-	if first, err := p.d.Token(); err != nil {
+	if first, err := p.d.ReadToken(); err != nil {
 		return err
-	} else if first != json.Delim('[') {
+	} else if first.Kind() != '[' {
 		return errors.New("a list of keys should begin here")
 	}
-	for p.d.More() {
+	for p.d.PeekKind() != ']' {
 		p.mark()
-		var element json.RawMessage
-		if err := p.d.Decode(&element); err != nil {
+		element, err := p.d.ReadValue()
+		if err != nil {
 			return err
 		}
 		if err := read(element); err != nil {
 			return err
 		}
 	}
-	_, err := p.d.Token()
+	_, err := p.d.ReadToken()
 	return err
 }
 
-// decodeFields refuses fields that v lacks, because they may mean something.
+// fieldOptions match the name of a field in any case, but not without its underscores: "_id" is no
+// "id". They refuse a field for which a struct has no place, because it may mean something.
+var fieldOptions = json.JoinOptions(json.MatchCaseInsensitiveNames(true), jsonv1.MatchCaseSensitiveDelimiter(true), json.RejectUnknownMembers(true))
+
+// decodeFields reads an object into a struct. Its errors are in the user's terms.
 func decodeFields(element []byte, v any) error {
-	d := json.NewDecoder(bytes.NewReader(element))
-	d.DisallowUnknownFields()
-	if err := explained(d.Decode(v)); err != nil {
+	err := json.Unmarshal(element, v, fieldOptions)
+	if twice, ok := errors.AsType[*jsontext.SyntacticError](err); ok { // newDecoder has checked the rest of the syntax
+		return fmt.Errorf("an object has the field %.40q twice", twice.JSONPointer.LastToken())
+	}
+	wrong, ok := errors.AsType[*json.SemanticError](err)
+	if !ok {
 		return err
 	}
-	return input.CheckJSON(element)
-}
-
-// explained returns an error of package json in the user's terms.
-func explained(err error) error {
-	switch wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); {
-	case err == nil:
-		return nil
-	case !ok:
-		return fmt.Errorf("%.200s", strings.TrimPrefix(err.Error(), "json: "))
-	case wrong.Field == "":
+	switch field := strings.ToLower(wrong.JSONPointer.LastToken()); {
+	case errors.Is(err, json.ErrUnknownName):
+		return fmt.Errorf("unknown field %.40q", field)
+	case field == "":
 		return errors.New("each key must be an object, with the fields key and value")
-	case wrong.Type.Kind() == reflect.Uint64:
-		return fmt.Errorf("the field %s must be a whole number, not this %.60s", strings.ToLower(wrong.Field), wrong.Value)
+	case wrong.GoType == reflect.TypeFor[string]():
+		return fmt.Errorf("the field %s must be text", field)
 	default:
-		return fmt.Errorf("the field %s cannot be this %.60s", strings.ToLower(wrong.Field[strings.LastIndexByte(wrong.Field, '.')+1:]), wrong.Value)
+		return fmt.Errorf("the field %s must be a whole number", field)
 	}
 }
 
 func (p *dumpParser) etcd() error {
 	p.format = formatEtcd
-	if _, err := p.d.Token(); err != nil {
-		return err
-	}
-	begin, header, count := p.at, false, json.Number("")
-	for p.d.More() {
-		p.mark()
-		name, err := p.d.Token()
-		if err != nil {
-			return err
+	begin, header, counted := p.at, false, 0
+	err := p.eachField(func(name string) error {
+		if name == "kvs" {
+			return p.list(p.etcdPair)
 		}
-		switch more := false; name {
-		case "header":
-			header, err = true, p.d.Decode(new(json.RawMessage))
-		case "kvs":
-			err = p.list(p.etcdPair)
-		case "count":
-			err = p.d.Decode(&count)
-		case "more":
-			if err = p.d.Decode(&more); more {
-				err = errors.New("etcd had more keys than the file has: write it without --limit")
+		value, err := p.d.ReadValue()
+		switch {
+		case err != nil:
+		case name == "header":
+			header = true
+		case name == "count": // etcd's gateway puts numbers between quotes
+			if counted, err = strconv.Atoi(string(plainValue(value))); err != nil {
+				err = errors.New("the field count must be a whole number")
 			}
-		default:
+		case name != "more":
 			err = fmt.Errorf("%w: %s has the field %.40q", errNoDump, p.place(p.at), name)
+		case value.Kind() != 'f':
+			err = errors.New("etcd had more keys than the file has: write it without --limit")
 		}
-		if err != nil {
-			return err
-		}
-	}
-	if _, err := p.d.Token(); err != nil {
+		return err
+	})
+	if err != nil {
 		return err
 	}
 	switch p.at = begin; {
 	case !header && len(p.pairs) == 0:
 		return errNoDump
-	case count != "" && count != "0" && len(p.pairs)+len(p.skipped) == 0:
+	case counted != 0 && len(p.pairs)+len(p.skipped) == 0:
 		return errors.New("the file only counts the keys: write it without --count-only")
 	}
-	if counted, _ := count.Int64(); counted > int64(len(p.pairs)+len(p.skipped)) { // 0 if it is absent
+	if counted > len(p.pairs)+len(p.skipped) {
 		const doubt = `etcd has counted %d keys, and the file has only %d: write it again without a filter, or remove its field "count" if you want only these`
 		p.doubts = append(p.doubts, fmt.Sprintf(doubt, counted, len(p.pairs)+len(p.skipped)))
 	}
@@ -441,9 +474,9 @@ func (p *dumpParser) etcd() error {
 func (p *dumpParser) etcdPair(element []byte) error {
 	var e struct {
 		Key, Value     string
-		Lease, Version json.Number
-		Created        json.Number `json:"create_revision"`
-		Modified       json.Number `json:"mod_revision"`
+		Lease, Version jsontext.Value
+		Created        jsontext.Value `json:"create_revision"`
+		Modified       jsontext.Value `json:"mod_revision"`
 	}
 	if err := decodeFields(element, &e); err != nil {
 		return err
@@ -453,7 +486,7 @@ func (p *dumpParser) etcdPair(element []byte) error {
 		return fmt.Errorf("the key %.100q is not base64", e.Key)
 	}
 	p.valued = p.valued || e.Value != ""
-	if e.Lease != "" && e.Lease != "0" { // without its lease, a lock would be held for ever
+	if lease := string(plainValue(e.Lease)); lease != "" && lease != "0" { // without its lease, a lock would be held for ever
 		p.skipped = append(p.skipped, printable(string(key))+": it has a lease, so its owner must write it again")
 		return p.count()
 	}

@@ -26,21 +26,20 @@ func TestFilesAreReadAsTheirAuthorsMeantThem(t *testing.T) {
 		{"key,value\na,1\r2\n", "", keys{"a": "1\r2"}, formatCSV, ""},
 		{"key, value\na, \" 1 \" \n", "", keys{"a": " 1 "}, formatCSV, ""},
 		{"key,value\nsize,12\" pizza\nb,\"x,y\"\n", "", keys{"size": `12" pizza`, "b": "x,y"}, formatCSV, ""},
-		{"key\tvalue\na\t{\"max\":5}\nb\t\"text\"\n", "", keys{"a": `{"max":5}`, "b": `"text"`}, formatRawTSV, ""},
-		{"key\tvalue\na\t\"Hi\", she said\n", "", keys{"a": `"Hi", she said`}, formatRawTSV, ""},
-		{"key|value\na|\"open\nb|2\n", "", keys{"a": `"open`, "b": "2"}, formatCSV, ""},
+		{"key\tvalue\na\t{\"max\":5}\n", "", keys{"a": `{"max":5}`}, formatTSV, ""},
 		{"key\tvalue\na\t\"x\ty\"\n", "", keys{"a": "x\ty"}, formatTSV, ""},
 		{"key\tvalue\na\t\"x\"\n", formatRawTSV, keys{"a": `"x"`}, formatRawTSV, ""},
 		{"key,value\n# staging, old\na,1\n", "", keys{"a": "1"}, formatCSV, "# staging, old"},
 		{"key,value\n#fff,white\n\"# a\",1\n", "", keys{"#fff": "white", "# a": "1"}, formatCSV, `"#fff" is read as a key`},
 		{"value,key\n# Heading,a\n", "", keys{"a": "# Heading"}, formatCSV, ""},
-		{"name\tvalue\nother\tx\n", "", keys{"other": "x"}, formatTSV, ""},
 		{"name\tvalue\nother\tx\n", formatList, keys{"name": "value", "other": "x"}, formatList, ""},
 		{"{}\t1\n", formatList, keys{"{}": "1"}, formatList, ""},
 		{`{"key":"a","value":"1","comment":"x"}` + "\n" + `{"key":7,"value":{"id":1,"ID":2}}`, "", keys{"a": "1", "7": `{"id":1,"ID":2}`}, formatLines, `["comment"]`},
 		{`[{"key":"port","value":"8080"},{"key":"host","value":"10.0.0.5"}]`, "", keys{"port": "8080", "host": "10.0.0.5"}, formatLines, ""},
 		{`[{"key":"on","value":"true"}]`, "", keys{"on": "true"}, formatLines, ""},
-		{`[{"key":"a","value":"YQ=="}]`, "", keys{"a": "a"}, formatConsul, ""},
+		{`[{"key":"a","value":"myPass12"}]`, "", keys{"a": "myPass12"}, formatLines, ""},
+		{`[{"key":"a","flags":1,"value":"YQ=="},{"key":"b","value":"Yg=="}]`, "", keys{"a": "a", "b": "b"}, formatConsul, ""},
+		{`{"_key":"k","lock_index":1,"key":"a","value":"true","type":"string"}`, "", keys{"a": "true"}, formatLines, `["_key" "lock_index"]`},
 		{`[{"key":"a","value":"YQ=="}]`, formatLines, keys{"a": "YQ=="}, formatLines, ""},
 		{`{"key":"a","value":"YQ=="}`, formatConsul, keys{"a": "a"}, formatConsul, ""},
 		{`{"key": "abc", "value": "42"}`, "", keys{"abc": "42"}, formatLines, "--format map"},
@@ -81,15 +80,19 @@ func TestAbsurdFilesTakeLittleMemory(t *testing.T) {
 		"key,value\n" + strings.Repeat(",\n", size/2) + "a":           "has no value",
 		"key\tvalue\n" + strings.Repeat("\"\"\t\n", size/4) + "a":     "has no value",
 		strings.Repeat("[", size):                                     "exceeded max depth",
-		`[{"key":"a",` + fields.String() + `"value":""}]`:             "more than 256 fields",
+		`[{"key":"a",` + fields.String() + `"last":0}]`:               "has no value",
 		`{"key":"a","value":{` + fields.String() + `"last":0}}` + "x": "the cluster's limit",
 	} {
 		data := []byte(text)
+		most := uint64(16 * size)
+		if strings.Contains(text, fields.String()) { // package json keeps each name, to find one that is repeated
+			most = 64 * size
+		}
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		_, err := parseDump(data, "", "", 100)
 		runtime.ReadMemStats(&after)
-		if taken := after.TotalAlloc - before.TotalAlloc; err == nil || !strings.Contains(err.Error(), want) || taken > 16*size {
+		if taken := after.TotalAlloc - before.TotalAlloc; err == nil || !strings.Contains(err.Error(), want) || taken > most {
 			t.Errorf("%.30q takes %d bytes: %.200v; want %s", text, taken, err, want)
 		}
 	}

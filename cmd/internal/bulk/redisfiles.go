@@ -25,6 +25,7 @@ import (
 	"unicode"
 
 	"github.com/raftcask/raftcask/cmd/internal/compressed"
+	"github.com/raftcask/raftcask/cmd/internal/paths"
 	"github.com/raftcask/raftcask/internal/data/rdb"
 )
 
@@ -41,8 +42,7 @@ var (
 	manifestHead = regexp.MustCompile(`^(#.*\n)*file .+ seq \d+ type [bih]`)
 	nodesHead    = regexp.MustCompile(`(?m)^[0-9a-f]{40} \S+ myself,`)
 	// partName matches a file that a manifest lists. Its group is the setting appendfilename.
-	partName  = regexp.MustCompile(`^(.+)\.\d+\.(base\.rdb|base\.aof|incr\.aof)$`)
-	plainWord = regexp.MustCompile(`^[\w./:-]+$`)
+	partName = regexp.MustCompile(`^(.+)\.\d+\.(base\.rdb|base\.aof|incr\.aof)$`)
 
 	errAppendOnly = errors.New("this is an append-only file of Redis")
 )
@@ -173,10 +173,10 @@ func loadingSettings(path string) string {
 		name = part[1]
 	}
 	if manifestHead.Match(headOf(filepath.Join(dir, name+manifestSuffix))) {
-		return fmt.Sprintf("--dir %s --appenddirname %s --appendfilename %s", shellWord(filepath.Dir(dir)), shellWord(filepath.Base(dir)), shellWord(name))
+		return fmt.Sprintf("--dir %s --appenddirname %s --appendfilename %s", paths.ShellWord(filepath.Dir(dir)), paths.ShellWord(filepath.Base(dir)), paths.ShellWord(name))
 	}
 	if part == nil && isWholeAppendOnly(path) && !isPacked(path) {
-		return fmt.Sprintf("--dir %s --appendfilename %s", shellWord(dir), shellWord(name))
+		return fmt.Sprintf("--dir %s --appendfilename %s", paths.ShellWord(dir), paths.ShellWord(name))
 	}
 	return ""
 }
@@ -198,21 +198,13 @@ func isPacked(path string) bool {
 	return !isOfRedis(head)
 }
 
-// shellWord quotes text for a POSIX shell, if it needs that.
-func shellWord(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
-}
-
 // pathsIn returns what a directory has, and nothing for any other path.
-func pathsIn(dir string) (paths []string) {
+func pathsIn(dir string) (found []string) {
 	entries, _ := os.ReadDir(dir)
 	for _, entry := range entries {
-		paths = append(paths, filepath.Join(dir, entry.Name()))
+		found = append(found, filepath.Join(dir, entry.Name()))
 	}
-	return paths
+	return found
 }
 
 // headOf returns the unpacked beginning of a regular file, or nil. Opening a pipe could block.
@@ -225,10 +217,15 @@ func headOf(path string) []byte {
 		return nil
 	}
 	defer func() { _ = file.Close() }() // it was only read
-	unpacked, err := compressed.Open(file)
+	return unpackedHead(file, headBytes)
+}
+
+// unpackedHead returns up to size bytes, or nil if they cannot be unpacked.
+func unpackedHead(from io.Reader, size int64) []byte {
+	unpacked, err := compressed.Open(from)
 	if err != nil {
 		return nil
 	}
-	head, _ := io.ReadAll(io.LimitReader(unpacked, headBytes))
+	head, _ := io.ReadAll(io.LimitReader(unpacked, size))
 	return head
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/cmd/internal/paths"
 	"github.com/raftcask/raftcask/internal/data/rdb"
 )
 
@@ -66,7 +67,7 @@ func TestNoFileThatMayLackWritesIsRecommended(t *testing.T) {
 		if err == nil {
 			t.Fatalf("%q is imported as a tree", c.files)
 		}
-		said := filepath.ToSlash(strings.NewReplacer(shellWord(dir), "DIR", dir, "DIR").Replace(err.Error()))
+		said := filepath.ToSlash(strings.NewReplacer(paths.ShellWord(dir), "DIR", dir, "DIR").Replace(err.Error()))
 		if !strings.Contains(said, filepath.ToSlash(c.want)) || strings.Contains(said, "such as") != strings.Contains(c.want, "such as") {
 			t.Errorf("%q: %s\nwant %s", c.files, said, c.want)
 		}

@@ -1,7 +1,9 @@
 package bulk
 
-// This file splits the text of a table into rows and cells. Package csv cannot serve: it changes
-// the line ends inside a cell, and splits a row into any number of cells.
+// This file splits the text of a table into rows and cells. Package csv cannot read the tables that
+// people save and type. It turns CRLF inside a cell into LF, and ends no row at a CR alone. It
+// refuses 12" pizza and a space after a closing quote; with LazyQuotes it accepts them, but then a
+// missing quote swallows the rows below.
 
 import (
 	"errors"
@@ -30,7 +32,9 @@ type rowReader struct {
 	dialect
 	rest  string
 	cells []string // of the last row
-	bare  bool     // a cell that is not quoted has had a quote
+
+	quoted bool // some cell was between quotes
+	bare   bool // some other cell has had a quote
 }
 
 // next reads a row into r.cells.
@@ -65,6 +69,7 @@ func (r *rowReader) rowEnd(text string) (n int, ends bool) {
 func (r *rowReader) cell() (string, error) {
 	r.skipPadding()
 	if !r.unquoted && strings.HasPrefix(r.rest, `"`) {
+		r.quoted = true
 		return r.quotedCell()
 	}
 	n := 0
@@ -100,19 +105,6 @@ func (r *rowReader) skipPadding() {
 	if r.padded && r.separator != ' ' {
 		r.rest = strings.TrimLeft(r.rest, " ")
 	}
-}
-
-// lacksQuoting reports whether text has a quote that no program would write which quotes its cells.
-// Then it comes from one that does not, as database clients and awk.
-func (d dialect) lacksQuoting(text string) bool {
-	for r := (rowReader{dialect: d, rest: text}); strings.Contains(r.rest, `"`); {
-		// No row before the next quote can tell.
-		r.rest = r.rest[strings.LastIndexAny(r.rest[:strings.IndexByte(r.rest, '"')], "\r\n")+1:]
-		if err := r.next(); err != nil || r.bare {
-			return true
-		}
-	}
-	return false
 }
 
 // cutLine returns the first line of a text without its end, whichever system has written it.

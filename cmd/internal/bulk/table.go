@@ -27,12 +27,8 @@ type header struct {
 	likeExpiry []int          // the other columns whose names may mean that keys expire
 }
 
-// columnNames has the names of each column, the best one first.
-var columnNames = map[string][]string{
-	"key": {"key", "keys", "name", "setting"}, "value": {"value", "values", "val"},
-	"key_base64": {"key_base64"}, "value_base64": {"value_base64"}, "flags": {"flags"}, "type": {"type"},
-	snapshot.ExpiryField: {snapshot.ExpiryField}, ttlField: {ttlField},
-}
+// columnNames are the columns that have a meaning.
+var columnNames = []string{"key", "value", "key_base64", "value_base64", "flags", "type", snapshot.ExpiryField, ttlField}
 
 // findHeader returns the first line that names a column of keys and one of values.
 func findHeader(text, separators string) (header, bool) {
@@ -64,12 +60,9 @@ func findHeader(text, separators string) (header, bool) {
 
 func findColumns(cells []string) map[string]int {
 	columns := map[string]int{}
-	for column, names := range columnNames {
-		for _, name := range names {
-			if i := slices.IndexFunc(cells, func(cell string) bool { return sameName(cell, name) }); i >= 0 {
-				columns[column] = i
-				break
-			}
+	for _, name := range columnNames {
+		if i := slices.IndexFunc(cells, func(cell string) bool { return sameName(cell, name) }); i >= 0 {
+			columns[name] = i
 		}
 	}
 	return columns
@@ -113,15 +106,16 @@ func (p *dumpParser) table(h header) error {
 		return err
 	}
 	first, rows := cutLine(p.text[h.offset:])
-	mayLackQuoting := p.asked == "" && (h.separator == '\t' || h.separator == '|') && !strings.Contains(first, `"`)
-	h.unquoted = p.asked == formatRawTSV || mayLackQuoting && h.lacksQuoting(rows)
+	// Database clients and awk separate by tabs or bars, and quote nothing.
+	mayBeRaw := p.asked == "" && strings.IndexByte(rawSeparators, h.separator) >= 0 && !strings.Contains(first, `"`)
+	h.unquoted = p.asked == formatRawTSV
 	switch {
-	case h.separator != '\t':
-		p.format = formatCSV
 	case h.unquoted:
 		p.format = formatRawTSV
-	default:
+	case h.separator == '\t':
 		p.format = formatTSV
+	default:
+		p.format = formatCSV
 	}
 	for i, name := range h.cells {
 		if mayMeanExpiry(name) {
@@ -141,6 +135,8 @@ func (p *dumpParser) table(h header) error {
 		}
 		marked := r.rest[0] == '#' && h.mayHaveComments()
 		switch err := r.next(); {
+		case mayBeRaw && (errors.Is(err, errQuotes) || r.quoted && r.bare):
+			return fmt.Errorf("it is unclear whether quotes enclose the cells: give --format %s if they do, or --format %s if they are plain characters", p.format, formatRawTSV)
 		case err != nil:
 			return err
 		case allBlank(r.cells):
@@ -244,17 +240,21 @@ func (p *dumpParser) tableRow(h header, cells []string) error {
 }
 
 // isListing reports whether text may be the output of "raftcask list --values": each line has one
-// tab. A key or a value in it may look like a header. Then the keys must be in order, and the lines
-// above it must have values, which titles do not.
-func isListing(text string, h header, found bool) bool {
+// tab. A key or a value in it may look like a header, and the keys above it would be lost as a
+// title. So a text with a title is such an output if the lines of the title have values, and all
+// keys are in order.
+func isListing(text, title string) bool {
 	offset, last := 0, ""
-	for line := range strings.Lines(text) {
+	title = input.UnixLines(title)
+	for line := range strings.Lines(input.UnixLines(text)) {
 		key, value, _ := strings.Cut(line, "\t")
 		switch {
 		case blank(line):
 		case strings.Count(line, "\t") != 1, key == "":
 			return false
-		case found && (offset < h.offset && blank(value) || key < last && key[0] != '"' && last[0] != '"'):
+		case offset < len(title) && blank(value):
+			return false
+		case title != "" && key < last && key[0] != '"' && last[0] != '"':
 			return false
 		default:
 			last = key

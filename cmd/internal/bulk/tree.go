@@ -123,12 +123,12 @@ func (t *tree) walk(trail []string, prefix string) (foreign string) {
 
 // add takes a file unless it has users, or the data of a database. It says what such data is.
 func (t *tree) add(name string, f file) (foreign string) {
-	var found inspection
+	var hasUsers bool
 	if contents, err := os.Open(f.path); err == nil {
-		foreign = found.file(name, contents, 0)
+		foreign, hasUsers = inspect(name, contents)
 		_ = contents.Close() // nothing was written
 	}
-	if found.hasUsers {
+	if hasUsers {
 		const hint = `import that file by itself; "raftcask set KEY - < FILE" stores it as a value`
 		t.unreadable = append(t.unreadable, fmt.Errorf("left out: %s: it has users of Redis: %s", printable(name), hint))
 	} else {

@@ -135,6 +135,9 @@ func (o *options) importUsers(cmd *cobra.Command, sdk *client.Client, source str
 	if len(data) > maxUsersBytes {
 		return fmt.Errorf("no user is imported from %s: a file of users has at most %s", sourceName(source), flagset.FormatSize(maxUsersBytes))
 	}
+	if err := input.CheckUTF16(data); err != nil {
+		return fmt.Errorf("no user is imported from %s: %w", sourceName(source), err)
+	}
 	f, err := readUsers(input.Decode(data), strings.ToLower(filepath.Base(source)))
 	if err == nil {
 		f.users = slices.DeleteFunc(f.users, func(u userLine) bool { return o.exclude.Match(u.name) })

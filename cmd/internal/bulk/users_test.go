@@ -1,10 +1,8 @@
 package bulk
 
 import (
-	"archive/tar"
-	"archive/zip"
+	"encoding/binary"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -96,23 +94,6 @@ func TestWhatRedisDeniesStaysDeniedThroughOwnCommands(t *testing.T) {
 	}
 }
 
-// archived returns a tar or a zip archive. members has a name and a text for each file.
-func archived(kind string, members ...string) string {
-	var b strings.Builder // it takes everything
-	tarred, zipped := tar.NewWriter(&b), zip.NewWriter(&b)
-	for member := range slices.Chunk(members, 2) {
-		var w io.Writer = tarred
-		if kind == "zip" {
-			w, _ = zipped.Create(member[0])
-		} else {
-			_ = tarred.WriteHeader(&tar.Header{Name: member[0], Size: int64(len(member[1]))})
-		}
-		_, _ = io.WriteString(w, member[1])
-	}
-	_ = map[string]io.Closer{"tar": tarred, "zip": zipped}[kind].Close()
-	return b.String()
-}
-
 func TestFilesOfRedisInAFolderAreKnownByTheirBytes(t *testing.T) {
 	const snapshot, log = "REDIS0011\xfa", "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n"
 	const users = "user app on >secret ~* +@all\n"
@@ -120,14 +101,8 @@ func TestFilesOfRedisInAFolderAreKnownByTheirBytes(t *testing.T) {
 	for what, files := range map[string]map[string]string{
 		"shards":     {"a.txt": "text", "backup-0001": snapshot},
 		"compressed": {"days/monday": string(packed(snapshot, ".zst"))},
-		"archive":    {"backup": string(packed(archived("tar", "long", long, "data", snapshot), ".gz"))},
-		"zip":        {"backup": archived("zip", "long", long, "data", snapshot)},
-		"nested":     {"backup": archived("tar", "a", archived("zip", "b", string(packed(log, ".gz"))))},
-		"tar, users": {"backup": archived("tar", "people", users)},
 		"shown":      {"people": `1) "user default on nopass ~* +@all"`},
 		"selector":   {"people": "user app (~a* +get) on >secret"},
-		"xz":         {"dump.rdb.xz": "\xfd7zXZ\x00"},
-		"encrypted":  {"dump.rdb.gpg": "\x85\x01\x00"},
 		"log":        {"shop.1.incr": "", "shop.2.incr": log},
 		"manifest":   {"shop": "file \"my shop.1.base.rdb\" seq 1 type b\n"},
 		"users":      {"people": users},
@@ -144,9 +119,18 @@ func TestFilesOfRedisInAFolderAreKnownByTheirBytes(t *testing.T) {
 	c, files := newCluster(t), map[string]string{
 		"dump.rdb": "text", "nginx.conf": "user www www;\n", "the.rdb-format.pdf": "%PDF\x00",
 		"notes":      "user guide\nuser logs on and off\nUser clicks on Reset\nrequirepass is a setting\n",
-		"office.zip": archived("zip", "types.rdb", "UNOIDL\x00"),
+		"office.zip": "PK\x03\x04types.rdb",
 	}
 	if code, _, stderr := c.output(t.Context(), "import", writeFiles(t, files)); code != cli.ExitDone || c.Len() != len(files) {
 		t.Errorf("other files: exit code %d, %q, %s", code, c.keys(), stderr)
+	}
+}
+
+func TestUsersInUTF16ThatIsCutOffAreRefused(t *testing.T) {
+	whole := inUTF16("\ufeffuser app on ~* +@all >secret", binary.LittleEndian)
+	c, dir := newCluster(t), writeFiles(t, map[string]string{"users.acl": string(whole[:len(whole)-1])})
+	code, _, stderr := c.output(t.Context(), "import", dir+"/users.acl")
+	if code != cli.ExitFailed || !strings.Contains(stderr, "line 1 has half of a character") {
+		t.Errorf("exit code %d, %s", code, stderr)
 	}
 }

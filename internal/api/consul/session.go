@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"net/http"
 	"slices"
 	"strings"
@@ -65,15 +66,12 @@ func (r *request) createSession() {
 		return
 	}
 	if len(bytes.TrimSpace(body)) > 0 {
-		d, ok := r.decoder(body)
-		if !ok {
-			return
-		}
-		if err := d.Decode(&s); err != nil {
+		d := newDecoder(body)
+		if err := jsonv2.UnmarshalDecode(d, &s); err != nil {
 			r.fail(http.StatusBadRequest, "Request decode failed: %.200v", err)
 			return
 		}
-		if !r.isWhole(d, body) || !r.checkTenants(s.Namespace, s.Partition) {
+		if !r.isWhole(d) || !r.checkTenants(s.Namespace, s.Partition) {
 			return
 		}
 	}

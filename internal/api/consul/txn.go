@@ -3,18 +3,18 @@ package consul
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"io"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/raftcask/raftcask/internal/api/web"
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
-	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
 // op is an operation of a transaction.
@@ -178,26 +178,23 @@ func (r *request) readOps() (ops []op, ok bool) {
 	if !ok || !r.Hold(len(body)) { // the values are decoded into copies
 		return nil, false
 	}
-	d, ok := r.decoder(body)
-	if !ok {
-		return nil, false
-	}
-	if first, err := d.Token(); err != nil || first != json.Delim('[') {
+	d := newDecoder(body)
+	if first, err := d.ReadToken(); err != nil || first.Kind() != '[' {
 		return nil, r.fail(http.StatusBadRequest, `Failed to parse body: it must be a list of operations, such as [{"KV": {"Verb": "get", "Key": "k"}}]`)
 	}
-	for d.More() {
+	for d.PeekKind() != ']' {
 		var item struct {
 			KV *struct {
 				op
 				LockIndex, CreateIndex, ModifyIndex uint64 // some clients send a whole entry
 			}
-			Node, Service, Check, Session *json.RawMessage
+			Node, Service, Check, Session *struct{} // set even if their fields are refused
 		}
-		switch err := d.Decode(&item); {
-		case err != nil:
-			return nil, r.fail(http.StatusBadRequest, "Failed to parse body: operation %d: %.200v", len(ops), err)
+		switch err := jsonv2.UnmarshalDecode(d, &item); {
 		case item.Node != nil || item.Service != nil || item.Check != nil || item.Session != nil:
 			return nil, r.fail(http.StatusNotImplemented, "operation %d: raftcask has no catalog, so a transaction may have only operations on KV", len(ops))
+		case err != nil:
+			return nil, r.fail(http.StatusBadRequest, "Failed to parse body: operation %d: %.200v", len(ops), err)
 		case item.KV == nil:
 			return nil, r.fail(http.StatusBadRequest, "Failed to parse body: operation %d has no KV", len(ops))
 		case len(ops) == maxOps:
@@ -211,29 +208,20 @@ func (r *request) readOps() (ops []op, ok bool) {
 		}
 		ops = append(ops, item.KV.op)
 	}
-	if _, err := d.Token(); err != nil {
-		return nil, r.fail(http.StatusBadRequest, "Failed to parse body: the list does not end")
-	}
-	return ops, r.isWhole(d, body)
+	_, _ = d.ReadToken() // the bracket that PeekKind has seen
+	return ops, r.isWhole(d)
 }
 
-// decoder returns a decoder for a body. It refuses unknown fields: a misspelled Index would turn a
-// condition into another one. Package json would replace bytes that are not UTF-8.
-func (r *request) decoder(body []byte) (d *json.Decoder, ok bool) {
-	if !utf8.Valid(body) {
-		return nil, r.fail(http.StatusBadRequest, "Failed to parse body: it must be UTF-8")
-	}
-	d = json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(body, []byte("\ufeff"))))
-	d.DisallowUnknownFields()
-	return d, true
+// newDecoder reads a body as Consul does, but refuses what Consul would drop or change: an unknown
+// field, such as a misspelled Index; a field that an object has twice; and text that is not UTF-8.
+func newDecoder(body []byte) *jsontext.Decoder {
+	return jsontext.NewDecoder(bytes.NewBuffer(bytes.TrimPrefix(body, []byte("\ufeff"))), json.DefaultOptionsV1(),
+		jsonv2.RejectUnknownMembers(true), jsontext.AllowDuplicateNames(false), jsontext.AllowInvalidUTF8(false),
+		json.ReportErrorsWithLegacySemantics(false)) // stop at the first error, or millions of fields fill the memory
 }
 
-// isWhole checks that the decoder has dropped nothing of the body, such as one of two operations in
-// the same object.
-func (r *request) isWhole(d *json.Decoder, body []byte) (ok bool) {
-	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return r.fail(http.StatusBadRequest, "Failed to parse body: text follows the JSON, at byte %d", d.InputOffset())
-	}
-	err := input.CheckJSON(body)
-	return err == nil || r.fail(http.StatusBadRequest, "Failed to parse body: %v", err)
+// isWhole checks that the decoder has read all of the body.
+func (r *request) isWhole(d *jsontext.Decoder) (ok bool) {
+	_, err := d.ReadToken()
+	return errors.Is(err, io.EOF) || r.fail(http.StatusBadRequest, "Failed to parse body: text follows the JSON, at byte %d", d.InputOffset())
 }

@@ -6,12 +6,12 @@ package setting
 
 import (
 	"fmt"
-	"math"
 	"strconv"
 	"strings"
 
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/describe"
+	"github.com/raftcask/raftcask/internal/sys/input"
 )
 
 // Number describes an integer from least to most.
@@ -20,7 +20,7 @@ func Number(name string, value, least, most int64, set func(int64)) describe.Par
 	return bounded(name, value, least, most, set, parse, "argument couldn't be parsed into an integer")
 }
 
-// Bytes is Number for a size, which may have a unit: 1k is 1000 bytes, and 1kb is 1024.
+// Bytes is Number for a size, which is written as for a flag. That includes Redis's units.
 func Bytes(name string, value, least, most int64, set func(int64)) describe.Param {
 	return bounded(name, value, least, most, set, parseBytes, "argument must be a memory value")
 }
@@ -39,10 +39,8 @@ func bounded(name string, value, least, most int64, set func(int64), parse func(
 }
 
 func parseBytes(text string) (int64, bool) {
-	unit := strings.TrimLeft(text, "0123456789")
-	n, err := strconv.ParseInt(strings.TrimSuffix(text, unit), 10, 64)
-	factor := map[string]int64{"": 1, "b": 1, "k": 1e3, "kb": 1 << 10, "m": 1e6, "mb": 1 << 20, "g": 1e9, "gb": 1 << 30}[strings.ToLower(unit)]
-	return n * factor, err == nil && factor > 0 && n <= math.MaxInt64/factor
+	n, err := input.Size(text)
+	return n, err == nil
 }
 
 // Switch describes a setting that is yes (1) or no (0).

@@ -6,7 +6,6 @@
 package flagset
 
 import (
-	"cmp"
 	"fmt"
 	"net"
 	"regexp"
@@ -203,31 +202,17 @@ func Choice(text *string, choices ...string) pflag.Value {
 
 // LogLevel is the lowest level of messages that are written.
 func LogLevel(level *string) pflag.Value {
-	return synonymous{Choice(level, "debug", "info", "warn", "error"), map[string]string{"warning": "warn", "notice": "info", "verbose": "debug"}}
+	return Choice(level, "debug", "info", "warn", "error")
 }
-
-// synonymous is a value that also takes the words of other programs, such as those of redis.conf.
-type synonymous struct {
-	pflag.Value
-	words map[string]string
-}
-
-func (s synonymous) Set(text string) error {
-	return s.Value.Set(cmp.Or(s.words[strings.ToLower(input.Trim(text))], text))
-}
-
-var sizeUnits = []struct {
-	suffix string
-	bytes  int64
-}{{"KiB", 1 << 10}, {"MiB", 1 << 20}, {"GiB", 1 << 30}, {"TiB", 1 << 40}}
 
 // FormatSize returns n exactly, in the largest unit that divides it.
 func FormatSize(n int64) string {
-	for _, unit := range []int{3, 2, 1, 0} {
-		u := sizeUnits[unit]
-		if n != 0 && n%u.bytes == 0 {
-			return strconv.FormatInt(n/u.bytes, 10) + u.suffix
+	unit := "B"
+	for _, larger := range []string{"KiB", "MiB", "GiB", "TiB"} {
+		if n == 0 || n%1024 != 0 {
+			break
 		}
+		n, unit = n/1024, larger
 	}
-	return strconv.FormatInt(n, 10) + "B"
+	return strconv.FormatInt(n, 10) + unit
 }

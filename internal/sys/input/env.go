@@ -24,12 +24,6 @@ var clientVariables = []string{
 	prefix + "TLS", prefix + "TLS_CA", prefix + "TLS_CERT", prefix + "TLS_KEY",
 }
 
-// otherWords are what other programs call these settings.
-var otherWords = map[string]string{
-	"ADDRESSES": "ADDR", "HOST": "ADDR", "HOSTS": "ADDR", "URL": "ADDR", "SERVER": "ADDR", "ENDPOINT": "ADDR", "ENDPOINTS": "ADDR",
-	"USERNAME": "USER", "PASS": "PASSWORD", "AUTH": "PASSWORD", "SSL": "TLS", "CA": "TLS_CA", "CACERT": "TLS_CA",
-}
-
 // Env has the variables of a client: those of the process, and below them those of its file.
 type Env struct {
 	file map[string]assignment
@@ -118,11 +112,7 @@ func parseEnv(path, text string) (Env, error) {
 }
 
 func unknownName(name string) error {
-	meant := nearMiss(strings.ToUpper(name), clientVariables)
-	if word, found := otherWords[letters(strings.ToUpper(name))]; found {
-		meant = prefix + word
-	}
-	if meant != "" {
+	if meant := nearMiss(strings.ToUpper(name), clientVariables); meant != "" {
 		return fmt.Errorf("unknown name %s: did you mean %s?", name, meant)
 	}
 	return fmt.Errorf("%s is no setting of a client: delete the line, or use one of %s", name, strings.Join(clientVariables, ", "))

@@ -11,17 +11,16 @@ package input
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
+	"regexp"
 	"strings"
-	"syscall"
-	"time"
-	"unicode"
-	"unicode/utf16"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 const (
@@ -30,15 +29,10 @@ const (
 	MaxFileBytes = 1 << 20
 	// MaxValueBytes limits one setting, and a password.
 	MaxValueBytes = 64 << 10
-
-	// A pipe must have a writer within writerWait, and must end within pipeWait. Its writer may be
-	// a password manager that first asks a person.
-	writerWait = 2 * time.Second
-	pipeWait   = time.Minute
-	pipePause  = 10 * time.Millisecond
 )
 
-// ReadFile returns the bytes of a file or a pipe. Its error is an *fs.PathError.
+// ReadFile returns the bytes of a file or a pipe that pass CheckUTF16. Its error is an
+// *fs.PathError.
 func ReadFile(path string) ([]byte, error) {
 	data, err := readFile(path)
 	if err == nil {
@@ -51,33 +45,19 @@ func ReadFile(path string) ([]byte, error) {
 }
 
 func readFile(path string) ([]byte, error) {
-	// Without O_NONBLOCK, opening a named pipe waits for a writer for ever.
-	file, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	file, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = file.Close() }() // nothing was written
-	info, err := file.Stat()
-	if err != nil {
+	data, err := io.ReadAll(io.LimitReader(file, MaxFileBytes+1))
+	switch {
+	case err != nil:
 		return nil, err
+	case len(data) > MaxFileBytes:
+		return nil, errors.New("the file is longer than 1 MiB")
 	}
-	begin := time.Now()
-	_ = file.SetReadDeadline(begin.Add(pipeWait)) // fails for regular files, which need none
-	var data bytes.Buffer
-	for ; ; time.Sleep(pipePause) {
-		_, err := data.ReadFrom(io.LimitReader(file, int64(MaxFileBytes+1-data.Len())))
-		switch {
-		case data.Len() > MaxFileBytes:
-			return nil, errors.New("the file is longer than 1 MiB")
-		case errors.Is(err, syscall.EAGAIN) && time.Since(begin) < pipeWait: // Go cannot wait for pipes on macOS
-		case errors.Is(err, syscall.EAGAIN), errors.Is(err, os.ErrDeadlineExceeded):
-			return nil, fmt.Errorf("the input has not ended after %v", pipeWait)
-		case err != nil || data.Len() > 0 || info.Mode()&fs.ModeNamedPipe == 0:
-			return data.Bytes(), err
-		case time.Since(begin) > writerWait:
-			return nil, errors.New("it is a pipe to which nobody writes")
-		}
-	}
+	return data, CheckUTF16(data)
 }
 
 // OnlyOnce reports whether path names a pipe or a device, which cannot be read a second time.
@@ -92,10 +72,8 @@ func ReadText(path string) (string, error) {
 	return Decode(data), err
 }
 
-const bom = "\ufeff"
-
-// Decode returns the text that an editor shows for data: it converts UTF-16, drops a byte order
-// mark, and ends each line with \n.
+// Decode returns the text that an editor shows for data: it obeys and drops a byte order mark,
+// and ends each line with \n.
 func Decode(data []byte) string { return UnixLines(DecodeExactly(data)) }
 
 // UnixLines ends each line of a text with \n.
@@ -105,47 +83,25 @@ func UnixLines(text string) string {
 
 // DecodeExactly is like Decode, but leaves the line ends as they are.
 func DecodeExactly(data []byte) string {
-	text := string(data)
-	if order := utf16Order(data); order != nil {
-		units := make([]uint16, len(data)/2)
-		for i := range units {
-			units[i] = order.Uint16(data[2*i:])
-		}
-		text = string(utf16.Decode(units))
-	}
-	return strings.TrimPrefix(text, bom)
+	// The decoder of UTF-8 in place of Nop would turn each accent of Latin-1 into U+FFFD.
+	text, _, _ := transform.Bytes(unicode.BOMOverride(transform.Nop), data) // it never fails
+	return string(text)
 }
 
-// CheckUTF16 refuses UTF-16 with half of a surrogate pair, which Decode would turn into U+FFFD.
+// unmarkedUTF16 matches two ASCII characters in UTF-16.
+var unmarkedUTF16 = regexp.MustCompile(`^(([\x01-\x7f]\x00){2}|(\x00[\x01-\x7f]){2})`)
+
+// CheckUTF16 refuses the UTF-16 that Decode would get wrong: without a byte order mark, or with
+// half of a character.
 func CheckUTF16(data []byte) error {
-	order, line := utf16Order(data), 1
-	for i := 0; order != nil && i < len(data); i += 2 {
-		first := rune(order.Uint16(data[i:]))
-		if first == '\n' {
-			line++
-		}
-		if !utf16.IsSurrogate(first) {
-			continue
-		}
-		if i+2 == len(data) || utf16.DecodeRune(first, rune(order.Uint16(data[i+2:]))) == unicode.ReplacementChar {
-			return fmt.Errorf("line %d has half of a character of UTF-16: the file is cut off or damaged", line)
-		}
-		i += 2
+	if unmarkedUTF16.Match(data) {
+		return errors.New("line 1 is UTF-16 without a byte order mark: save the file as UTF-8")
 	}
-	return nil
-}
-
-// utf16Order returns nil unless data begins with a byte order mark of UTF-16, or with two ASCII
-// characters in UTF-16.
-func utf16Order(data []byte) binary.ByteOrder {
-	if len(data) < 2 || len(data)%2 != 0 {
+	if !bytes.HasPrefix(data, []byte("\xff\xfe")) && !bytes.HasPrefix(data, []byte("\xfe\xff")) {
 		return nil
 	}
-	ascii := func(unit uint16) bool { return unit > 0 && unit < 0x80 }
-	for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
-		if first := order.Uint16(data); first == 0xfeff || len(data) >= 4 && ascii(first) && ascii(order.Uint16(data[2:])) {
-			return order
-		}
+	if before, _, found := strings.Cut(Decode(data), "\ufffd"); found {
+		return fmt.Errorf("line %d has half of a character of UTF-16, or U+FFFD: the file is cut off or damaged", 1+strings.Count(before, "\n"))
 	}
 	return nil
 }

@@ -10,8 +10,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-
-	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 func write(t *testing.T, text string) string {
@@ -38,12 +36,10 @@ func TestNoFileIsReadWithoutEnd(t *testing.T) {
 	if data, err := ReadFile(write(t, strings.Repeat("x", MaxFileBytes))); err != nil || len(data) != MaxFileBytes {
 		t.Errorf("the longest file: %d bytes, %v", len(data), err)
 	}
-	vtime.Test(t, func(t *testing.T) {
-		for path, want := range map[string]string{"/dev/zero": "longer than 1 MiB", t.TempDir(): "directory", pipe: "nobody writes"} {
-			_, err := ReadFile(path)
-			wantError(t, path, err, want)
-		}
-	})
+	for path, want := range map[string]string{"/dev/zero": "longer than 1 MiB", t.TempDir(): "directory"} {
+		_, err := ReadFile(path)
+		wantError(t, path, err, want)
+	}
 	written := make(chan error, 1)
 	go func() { written <- os.WriteFile(pipe, []byte("from a vault\n"), 0) }()
 	if p, err := ReadPassword(pipe, ""); err != nil || p.Text != "from a vault" {
@@ -54,6 +50,34 @@ func TestNoFileIsReadWithoutEnd(t *testing.T) {
 	}
 }
 
+func TestTextIsWhatAnEditorShows(t *testing.T) {
+	for data, want := range map[string]string{
+		"":                                "",
+		"a":                               "a",
+		"\ufeffä\r\nb\rc\n":               "ä\nb\nc\n",
+		"\xff\xfe\xe4\x00\r\x00\n\x00":    "ä\n",
+		"\xfe\xff\xd8\x3d\xde\x00":        "😀",
+		"Latin-1 \xe4":                    "Latin-1 \xe4",
+		"\ufeffLatin-1 after a mark \xe4": "Latin-1 after a mark \xe4",
+	} {
+		if got, err := ReadText(write(t, data)); err != nil || got != want {
+			t.Errorf("%q: got %q, %v", data, got, err)
+		}
+	}
+}
+
+func TestUTF16ThatWouldBeMisreadIsRefused(t *testing.T) {
+	for data, want := range map[string]string{
+		"p\x00w\x00":                  "UTF-16 without a byte order mark",
+		"\x00p\x00w":                  "UTF-16 without a byte order mark",
+		"\xff\xfep\x00\n\x00\x3d\xd8": "line 2 has half of a character",
+		"\xff\xfep\x00w":              "line 1 has half of a character",
+	} {
+		_, err := ReadPassword(write(t, data), "")
+		wantError(t, data, err, want)
+	}
+}
+
 func TestPasswordIsWhatItsAuthorSees(t *testing.T) {
 	for text, want := range map[string]Password{
 		"p w\r\n":                  {Text: "p w"},
@@ -61,8 +85,7 @@ func TestPasswordIsWhatItsAuthorSees(t *testing.T) {
 		"pw \n":                    {Text: "pw", Verbatim: "pw "},
 		"\xff\xfep\x00w\x00\n\x00": {Text: "pw", Verbatim: "\xff\xfep\x00w\x00\n\x00"},
 		"\xfe\xff\x00p\x00\xe4":    {Text: "pä", Verbatim: "\xfe\xff\x00p\x00\xe4"},
-		"p\x00w\x00":               {Text: "pw", Verbatim: "p\x00w\x00"},
-		"\x80\x01 random \xff":     {Text: "\x80\x01 random \xff"},
+		"\x80\x00 random \xff":     {Text: "\x80\x00 random \xff"},
 		"pw\r\n# for staging\r\n":  {Text: "pw\r\n# for staging", Flaw: errors.New("the password has more than one line")},
 		" \n":                      {Text: " ", Flaw: errors.New("the password has only spaces or line ends")},
 	} {
@@ -170,7 +193,7 @@ func TestClientFileIsReadAsAShellWould(t *testing.T) {
 func TestNoLineOfTheClientFileIsIgnored(t *testing.T) {
 	for text, want := range map[string]string{
 		"\nRAFTCASK_ADDRS=a":                 "line 2: unknown name RAFTCASK_ADDRS: did you mean RAFTCASK_ADDR?",
-		"RAFTCASK_HOST=a":                    "RAFTCASK_ADDR?",
+		"RAFTCASK_HOST=a":                    "use one of RAFTCASK_ADDR, RAFTCASK_USER",
 		"RAFTCASK_addr=a":                    "RAFTCASK_ADDR?",
 		"RAFTCASK_PASWORD=hunter":            "RAFTCASK_PASSWORD?",
 		"RAFTCASK_TLS_CAFILE=a":              "RAFTCASK_TLS_CA?",
