@@ -143,5 +143,5 @@ func (s *MemoryS3) list(query url.Values) string {
 			break
 		}
 	}
-	return "<ListBucketResult>" + page.String() + "</ListBucketResult>"
+	return "<ListBucketResult><Name>bucket</Name>" + page.String() + "</ListBucketResult>"
 }

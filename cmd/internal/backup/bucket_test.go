@@ -202,7 +202,7 @@ func TestBackupThatTheStoreDoesNotListFails(t *testing.T) {
 			w.intercept(func(out http.ResponseWriter, r *http.Request) bool {
 				hidden := strings.Contains(r.URL.Query().Get("prefix"), part)
 				if hidden {
-					fmt.Fprint(out, "<ListBucketResult/>")
+					fmt.Fprint(out, "<ListBucketResult><Name>backups</Name></ListBucketResult>")
 				}
 				return hidden
 			})

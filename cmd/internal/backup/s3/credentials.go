@@ -22,7 +22,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials/stscreds"
 	"github.com/aws/aws-sdk-go-v2/service/sts"
 	"github.com/aws/smithy-go/logging"
-	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/raftcask/raftcask/internal/sys/input"
 )
@@ -30,37 +29,30 @@ import (
 // credentialsError means that no request was sent, for lack of credentials.
 type credentialsError struct{ error }
 
-// provider passes the credentials from AWS's library to minio's, which serializes its calls. It
-// remembers the latest ones, to keep them out of messages.
+// provider is the source of an aws.CredentialsCache. It remembers the latest credentials, to keep
+// them out of messages.
 type provider struct {
 	transport    *http.Transport
 	instanceRole bool
-	renewAt      time.Time // zero if the credentials last until the store refuses them
 
 	mu      sync.Mutex
 	secrets []string
 }
 
-func (p *provider) IsExpired() bool { return !p.renewAt.IsZero() && time.Now().After(p.renewAt) }
-
-func (p *provider) Retrieve() (credentials.Value, error) {
-	return p.RetrieveWithCredContext(new(credentials.CredContext))
-}
-
-func (p *provider) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
-	c, err := p.retrieve(cmp.Or(cc.Context, context.Background()))
+// Retrieve returns credentials that count as expired after four fifths of their time.
+func (p *provider) Retrieve(ctx context.Context) (aws.Credentials, error) {
+	c, err := p.retrieve(ctx)
 	if errors.As(err, new(*processcreds.ProviderError)) && strings.Contains(err.Error(), "process output:") { // it quotes the output
 		err = errors.New("credential_process has not printed the JSON that AWS's tools expect")
 	}
 	if err != nil {
-		return credentials.Value{}, credentialsError{fmt.Errorf("get the credentials: %w", err)}
+		return c, credentialsError{fmt.Errorf("get the credentials: %w", err)}
 	}
 	p.remember(c.AccessKeyID, c.SecretAccessKey, c.SessionToken)
-	p.renewAt = time.Time{}
 	if c.CanExpire {
-		p.renewAt = c.Expires.Add(-time.Until(c.Expires) / 5)
+		c.Expires = c.Expires.Add(-time.Until(c.Expires) / 5)
 	}
-	return credentials.Value{AccessKeyID: c.AccessKeyID, SecretAccessKey: c.SecretAccessKey, SessionToken: c.SessionToken, SignerType: credentials.SignatureV4}, nil
+	return c, nil
 }
 
 // retrieve reads AWS's files again, because they may have newer keys.
@@ -79,12 +71,10 @@ func (p *provider) retrieve(ctx context.Context) (aws.Credentials, error) {
 	}
 	token, _ := os.ReadFile(cmp.Or(s.env.WebIdentityTokenFilePath, source.WebIdentityTokenFile)) // mostly there is none
 	p.remember(strings.TrimSpace(string(token)), s.env.Credentials.AccessKeyID, s.env.Credentials.SessionToken, source.Credentials.AccessKeyID, source.Credentials.SessionToken)
-	if s.env.WebIdentityTokenFilePath != "" && s.env.RoleARN == "" {
-		// MinIO takes a web identity without a role, which AWS's library refuses. With the variable
-		// of the token, IAM asks only STS.
-		iam := &credentials.IAM{Endpoint: s.configuredEndpoint(ctx, "STS"), Region: s.region()}
-		v, err := iam.RetrieveWithCredContext(&credentials.CredContext{Client: &http.Client{Transport: p.transport}, Context: ctx})
-		return aws.Credentials{AccessKeyID: v.AccessKeyID, SecretAccessKey: v.SecretAccessKey, SessionToken: v.SessionToken, CanExpire: !v.Expiration.IsZero(), Expires: v.Expiration}, err
+	if file := s.env.WebIdentityTokenFilePath; file != "" && s.env.RoleARN == "" {
+		// MinIO takes a web identity without a role, which LoadDefaultConfig refuses.
+		client := sts.New(sts.Options{}, p.directSTS(ctx, s))
+		return stscreds.NewWebIdentityRoleProvider(client, "", stscreds.IdentityTokenFile(file)).Retrieve(ctx)
 	}
 	c, err := p.load(ctx, s)
 	if err != nil {
@@ -107,12 +97,7 @@ func (p *provider) load(ctx context.Context, s *settings) (aws.Config, error) {
 			o.HTTPClient = awshttp.NewBuildableClient().WithTransportOptions(func(t *http.Transport) { t.DialContext = p.transport.DialContext })
 		}
 		// The library makes its clients for STS before it has read the endpoint, so they would ask Amazon.
-		redirect := func(o *sts.Options) {
-			o.HTTPClient = client
-			if endpoint := s.configuredEndpoint(ctx, "STS"); endpoint != "" {
-				o.BaseEndpoint = &endpoint
-			}
-		}
+		redirect := p.directSTS(ctx, s)
 		o.AssumeRoleCredentialOptions = func(o *stscreds.AssumeRoleOptions) {
 			if made, ok := o.Client.(*sts.Client); ok {
 				o.Client = sts.New(made.Options(), redirect)
@@ -128,9 +113,20 @@ func (p *provider) load(ctx context.Context, s *settings) (aws.Config, error) {
 		}
 		o.SharedConfigFiles, o.SharedCredentialsFiles = []string{s.config.path}, []string{s.credentials.path}
 		o.DefaultsModeOptions.Mode = aws.DefaultsModeLegacy // "auto" would ask the metadata service
-		o.Region, o.RetryMaxAttempts, o.Logger = cmp.Or(s.region(), "us-east-1"), 1, logging.Nop{}
+		o.Region, o.RetryMaxAttempts, o.Logger = cmp.Or(s.region(), defaultRegion), 1, logging.Nop{}
 		return nil
 	})
+}
+
+// directSTS returns the option that points a client to the STS of the settings.
+func (p *provider) directSTS(ctx context.Context, s *settings) func(*sts.Options) {
+	return func(o *sts.Options) {
+		o.HTTPClient = &http.Client{Transport: p.transport}
+		o.Region, o.RetryMaxAttempts = cmp.Or(s.region(), defaultRegion), 1
+		if endpoint := s.configuredEndpoint(ctx, "STS"); endpoint != "" {
+			o.BaseEndpoint = &endpoint
+		}
+	}
 }
 
 // sourceProfile returns the profile at the end of a chain of roles.

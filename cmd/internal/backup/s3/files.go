@@ -61,7 +61,8 @@ func openFile(named, usual, profile string) (f awsFile, err error) {
 	return f, errors.Join(err, converted.Close())
 }
 
-// scan sets lines. Its error quotes no line, which may be a secret.
+// scan sets lines. Its error quotes no line, which may be a secret. gopkg.in/ini.v1 does not fit:
+// in an indented file, it takes all that follows an empty value for nested, even other profiles.
 func (f *awsFile) scan(text, profile string) error {
 	f.lines = map[string]string{}
 	section, parent, parentIndent := "", "", 0

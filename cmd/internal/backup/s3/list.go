@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/minio/minio-go/v7"
+	"github.com/aws/aws-sdk-go-v2/aws"
+	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 )
 
 const (
@@ -48,7 +51,7 @@ func (s *Store) List(ctx context.Context, prefix, after string, visit func(Objec
 	byName := func(a, b Object) int { return strings.Compare(a.Name, b.Name) }
 	l := &listing{store: s, prefix: prefix}
 	if after != "" { // the first names mostly serve only as the proof
-		l.limit = orderProof
+		l.limit = new(int32(orderProof))
 	}
 	var objects []Object
 	for !l.ended && (len(objects) < orderProof || !slices.IsSortedFunc(objects, byName)) {
@@ -60,7 +63,7 @@ func (s *Store) List(ctx context.Context, prefix, after string, visit func(Objec
 	}
 	slices.SortFunc(objects, byName)
 	if !l.ended && objects[len(objects)-1].Name < prefix+after {
-		l.token, l.startAfter, objects = "", s.prefix+prefix+after, nil
+		l.token, l.startAfter, objects = nil, new(s.prefix+prefix+after), nil
 	}
 	for last := ""; ; {
 		for _, o := range objects {
@@ -86,46 +89,46 @@ func (s *Store) List(ctx context.Context, prefix, after string, visit func(Objec
 // listing is a position in the pages of a listing. It never has both startAfter and token, because
 // some stores refuse that.
 type listing struct {
-	store                     *Store
-	prefix, startAfter, token string
-	limit                     int // of the next page; 0 is that of the store
-	ended                     bool
+	store             *Store
+	prefix            string
+	startAfter, token *string
+	limit             *int32 // of the next page; nil is that of the store
+	ended             bool
 }
 
 // next returns the next page. Each page has its own retries.
 func (l *listing) next(ctx context.Context) (objects []Object, _ error) {
-	var page minio.ListBucketV2Result
-	err := l.store.retry(ctx, "list", l.prefix, func() (err error) {
-		page, err = l.request(ctx)
-		if err == nil && page.IsTruncated && page.NextContinuationToken == l.token {
+	s := l.store
+	in := &awss3.ListObjectsV2Input{
+		Bucket: &s.bucket, Prefix: new(s.prefix + l.prefix), StartAfter: l.startAfter, ContinuationToken: l.token, MaxKeys: l.limit,
+		EncodingType: types.EncodingTypeUrl, // XML cannot hold every name
+	}
+	var page *awss3.ListObjectsV2Output
+	err := s.retry(ctx, "list", l.prefix, func() (err error) {
+		if page, err = s.client.ListObjectsV2(ctx, in, s.inRegion); err != nil {
+			return err
+		}
+		token := aws.ToString(page.NextContinuationToken)
+		switch {
+		case page.Name == nil && page.IsTruncated == nil: // the library takes it for an empty folder
+			return errors.New("the reply is no listing")
+		case aws.ToBool(page.IsTruncated) && (token == "" || token == aws.ToString(l.token)):
 			return final{errors.New("the store repeats a page of the listing")}
 		}
-		return err
+		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	l.startAfter, l.token, l.limit, l.ended = "", page.NextContinuationToken, 0, !page.IsTruncated
+	l.startAfter, l.token, l.limit, l.ended = nil, page.NextContinuationToken, nil, !aws.ToBool(page.IsTruncated)
 	for _, o := range page.Contents {
-		objects = append(objects, Object{strings.TrimPrefix(o.Key, l.store.prefix), strings.Trim(o.ETag, `"`), o.StorageClass, o.Size, o.LastModified})
+		key := aws.ToString(o.Key)
+		if page.EncodingType == types.EncodingTypeUrl {
+			if key, err = url.QueryUnescape(key); err != nil {
+				return nil, fmt.Errorf("list %s: %w", s.Address(l.prefix), err)
+			}
+		}
+		objects = append(objects, Object{strings.TrimPrefix(key, s.prefix), unquote(o.ETag), string(o.StorageClass), aws.ToInt64(o.Size), aws.ToTime(o.LastModified)})
 	}
 	return objects, nil
-}
-
-// request asks for one page. The library's call takes no context, so an interrupted request goes on
-// in the background until its reply or the timeout.
-func (l *listing) request(ctx context.Context) (minio.ListBucketV2Result, error) {
-	var page minio.ListBucketV2Result
-	done := make(chan error, 1)
-	go func() {
-		var err error
-		page, err = l.store.core.ListObjectsV2(l.store.bucket, l.store.prefix+l.prefix, l.startAfter, l.token, "", l.limit)
-		done <- err
-	}()
-	select {
-	case err := <-done:
-		return page, err
-	case <-ctx.Done():
-		return minio.ListBucketV2Result{}, ctx.Err()
-	}
 }

@@ -5,54 +5,27 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/url"
 	"regexp"
 	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/config"
-	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
+	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 )
 
-// configure makes the client.
-func (s *Store) configure(ctx context.Context) error {
-	found, err := readSettings(ctx)
-	if err != nil {
-		return err
-	}
-	defer found.close()
-	text, err := found.endpoint(ctx)
-	if err != nil {
-		return err
-	}
-	endpoint, err := url.Parse(strings.TrimSpace(text))
-	if err != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || endpoint.Host == "" || endpoint.User != nil || strings.Trim(endpoint.Path, "/") != "" {
-		return errors.New("AWS_ENDPOINT_URL, or the profile's endpoint_url, must be https://HOST[:PORT] or http://HOST[:PORT], without a login or a path")
-	}
-	style, err := found.addressing(endpoint)
-	if err != nil {
-		return err
-	}
-	if err := found.checkCredentials(s.options.InstanceRole); err != nil {
-		return err
-	}
-	transport, err := newTransport(found.caBundle(), s.options)
-	if err != nil {
-		return err
-	}
-	s.endpoint = endpoint.Scheme + "://" + endpoint.Host
-	s.provider = &provider{transport: transport, instanceRole: s.options.InstanceRole}
-	s.credentials = credentials.New(s.provider)
-	s.core, err = minio.NewCore(endpoint.Host, &minio.Options{
-		Creds: s.credentials, Secure: endpoint.Scheme == "https", Transport: transport, Region: found.region(), BucketLookup: style, MaxRetries: 1,
-	})
-	if err == nil { // minio rewrites Amazon's names
-		s.core.SetS3EnableDualstack(strings.Contains(text, ".dualstack.") || text == amazon && found.dualStack() != aws.DualStackEndpointStateDisabled)
-	}
-	return err
-}
+const (
+	// amazon stands for Amazon's endpoint in the bucket's region.
+	amazon = "https://s3.amazonaws.com"
+	// defaultRegion signs requests if no region is set.
+	defaultRegion = "us-east-1"
+)
+
+var (
+	amazonRegion = regexp.MustCompile(`^([a-z]{2,4}(-[a-z]+)+-[1-9]\d?)?$`)
+	// virtualHosts are the stores that expect the bucket's name in the host name.
+	virtualHosts = regexp.MustCompile(`^s3(-fips)?\.([\w-]+\.){0,2}amazonaws\.com(\.cn)?$|^storage\.googleapis\.com$|\.aliyuncs\.com$`)
+)
 
 // settings are what AWS's library finds in the variables and the files. A variable overrides the
 // profile.
@@ -111,10 +84,6 @@ func (s *settings) caBundle() string {
 	return cmp.Or(s.env.CustomCABundle, s.profile.CustomCABundle, s.value("ca_bundle"))
 }
 
-func (s *settings) dualStack() aws.DualStackEndpointState {
-	return cmp.Or(s.env.UseDualStackEndpoint, s.profile.UseDualStackEndpoint)
-}
-
 func (s *settings) ignoresEndpoints() bool {
 	return aws.ToBool(cmp.Or(s.env.IgnoreConfiguredEndpoints, s.profile.IgnoreConfiguredEndpoints))
 }
@@ -129,10 +98,50 @@ func (s *settings) configuredEndpoint(ctx context.Context, service string) strin
 	return cmp.Or(inVariable, s.env.BaseEndpoint, inSection, s.credentials.value("endpoint_url"), s.profile.BaseEndpoint, s.config.value("endpoint_url"))
 }
 
+// locate sets the options that say where requests go, and returns the endpoint.
+func (s *settings) locate(ctx context.Context, o *awss3.Options) (string, error) {
+	text, err := s.endpoint(ctx)
+	if err != nil {
+		return "", err
+	}
+	u, err := url.Parse(strings.TrimSpace(text))
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") != "" {
+		return "", errors.New("AWS_ENDPOINT_URL, or the profile's endpoint_url, must be https://HOST[:PORT] or http://HOST[:PORT], without a login or a path")
+	}
+	switch style := cmp.Or(s.value("s3.addressing_style"), s.profile.Services.ServiceValues["s3"]["addressing_style"], s.value("addressing_style")); style {
+	case "", "auto":
+		o.UsePathStyle = !virtualHosts.MatchString(u.Hostname())
+	case "path", "virtual":
+		o.UsePathStyle = style == "path"
+	default:
+		return "", fmt.Errorf("the profile's addressing_style is %.40q, and must be auto, path or virtual", style)
+	}
+	endpoint := u.Scheme + "://" + u.Host
+	if endpoint != amazon {
+		o.BaseEndpoint = &endpoint
+		return endpoint, nil
+	}
+	if !amazonRegion.MatchString(s.region()) {
+		return "", fmt.Errorf("%.40q is no region of Amazon's, and no other endpoint is set: set AWS_ENDPOINT_URL", s.region())
+	}
+	fips := cmp.Or(s.env.UseFIPSEndpoint, s.profile.UseFIPSEndpoint)
+	dualStack := cmp.Or(s.env.UseDualStackEndpoint, s.profile.UseDualStackEndpoint)
+	if fips != aws.FIPSEndpointStateEnabled { // a machine may have only IPv6
+		dualStack = cmp.Or(dualStack, aws.DualStackEndpointStateEnabled)
+	}
+	o.EndpointOptions.UseFIPSEndpoint, o.EndpointOptions.UseDualStackEndpoint = fips, dualStack
+	regional, err := awss3.NewDefaultEndpointResolverV2().ResolveEndpoint(ctx, awss3.EndpointParameters{
+		Region:       new(cmp.Or(s.region(), defaultRegion)),
+		UseFIPS:      new(fips == aws.FIPSEndpointStateEnabled),
+		UseDualStack: new(dualStack == aws.DualStackEndpointStateEnabled),
+	})
+	return regional.URI.String(), err
+}
+
 // endpoint returns that of S3. It is Amazon's only if nothing points to another store.
 func (s *settings) endpoint(ctx context.Context) (string, error) {
 	if s.ignoresEndpoints() {
-		return s.amazonEndpoint()
+		return amazon, nil
 	}
 	endpoint := s.configuredEndpoint(ctx, "S3")
 	if _, inVariable, _ := s.env.GetServiceBaseEndpoint(ctx, "S3"); inVariable || s.env.BaseEndpoint != "" {
@@ -154,7 +163,7 @@ func (s *settings) endpoint(ctx context.Context) (string, error) {
 	case s.config.missing:
 		return "", fmt.Errorf("AWS_CONFIG_FILE names %s, which does not exist, so the endpoint is not known", s.config.path)
 	}
-	return s.amazonEndpoint()
+	return amazon, nil
 }
 
 // hasEmpty reports whether a setting that should lead to the endpoint has no value.
@@ -167,38 +176,4 @@ func hasEmpty(sections ...map[string]string) bool {
 		}
 	}
 	return false
-}
-
-// amazon is the endpoint from which minio derives that of the bucket's region.
-const amazon = "https://s3.amazonaws.com"
-
-var amazonRegion = regexp.MustCompile(`^([a-z]{2,4}(-[a-z]+)+-[1-9]\d?)?$`)
-
-func (s *settings) amazonEndpoint() (string, error) {
-	region := s.region()
-	switch {
-	case !amazonRegion.MatchString(region):
-		return "", fmt.Errorf("%.40q is no region of Amazon's, and no other endpoint is set: set AWS_ENDPOINT_URL", region)
-	case cmp.Or(s.env.UseFIPSEndpoint, s.profile.UseFIPSEndpoint) != aws.FIPSEndpointStateEnabled:
-		return amazon, nil
-	case region == "":
-		return "", errors.New("an endpoint for FIPS needs a region: set AWS_REGION")
-	case s.dualStack() == aws.DualStackEndpointStateEnabled:
-		region = "dualstack." + region
-	}
-	return "https://s3-fips." + region + ".amazonaws.com", nil
-}
-
-// addressing says whether the bucket's name belongs in the host name or in the path.
-func (s *settings) addressing(endpoint *url.URL) (minio.BucketLookupType, error) {
-	switch style := cmp.Or(s.value("s3.addressing_style"), s.profile.Services.ServiceValues["s3"]["addressing_style"], s.value("addressing_style")); {
-	case style == "", style == "auto":
-		return minio.BucketLookupAuto, nil
-	case style == "virtual" && net.ParseIP(endpoint.Hostname()) == nil:
-		return minio.BucketLookupDNS, nil
-	case style == "virtual", style == "path":
-		return minio.BucketLookupPath, nil
-	default:
-		return 0, fmt.Errorf("the profile's addressing_style is %.40q, and must be auto, path or virtual", style)
-	}
 }

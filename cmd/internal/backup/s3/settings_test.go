@@ -1,7 +1,10 @@
 package s3
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -31,23 +34,24 @@ func setUp(t *testing.T, config, credentials, variables string) *mock {
 func TestFilesOfAWSLeadToTheirStore(t *testing.T) {
 	const plain, right, wrong = "[default]\n" + keys, "[default]\nendpoint_url = RIGHT\n", "[default]\nendpoint_url = WRONG\n"
 	for name, c := range map[string][3]string{
-		"services":           {wrong + "services = own\n[services own]\ns3 =\n  endpoint_url = RIGHT\n", plain},
-		"variable first":     {wrong + "services = own\n[services own]\ns3 =\n  endpoint_url = WRONG\n", plain, "AWS_ENDPOINT_URL=RIGHT"},
-		"variable of S3":     {wrong, plain, "AWS_ENDPOINT_URL=WRONG AWS_ENDPOINT_URL_S3=RIGHT"},
-		"default profile":    {wrong + "[profile own]\nendpoint_url = RIGHT\n", "[own]\n" + keys, "AWS_DEFAULT_PROFILE=own"},
-		"without the word":   {"[own]\nendpoint_url = RIGHT\n", "[own]\n" + keys, "AWS_PROFILE=own"},
-		"name in quotes":     {"[profile \"own\"]\nendpoint_url = RIGHT\n", "[own]\n" + keys, "AWS_PROFILE=own"},
-		"capitals":           {right, "[default]\nAWS_ACCESS_KEY_ID=hidden-1\nAWS_SECRET_ACCESS_KEY=hidden#se;cret\n"},
-		"beside the keys":    {wrong, plain + "endpoint_url = RIGHT\n"},
-		"for the plugin":     {"[default]\nsqs =\n  endpoint_url = WRONG\ns3 =\n  endpoint_url = RIGHT\n", plain},
-		"saved by Notepad":   {"\ufeff" + strings.ReplaceAll(right, "\n", "\r\n"), "\xff\xfe" + strings.ReplaceAll(plain, "", "\x00")[1:]},
-		"automatic defaults": {right + "defaults_mode = auto\n", plain},
+		"services":         {wrong + "services = own\n[services own]\ns3 =\n  endpoint_url = RIGHT\n", plain},
+		"variable first":   {wrong + "services = own\n[services own]\ns3 =\n  endpoint_url = WRONG\n", plain, "AWS_ENDPOINT_URL=RIGHT"},
+		"variable of S3":   {wrong, plain, "AWS_ENDPOINT_URL=WRONG AWS_ENDPOINT_URL_S3=RIGHT"},
+		"default profile":  {wrong + "[profile own]\nendpoint_url = RIGHT\n", "[own]\n" + keys, "AWS_DEFAULT_PROFILE=own"},
+		"without the word": {"[own]\nendpoint_url = RIGHT\n", "[own]\n" + keys, "AWS_PROFILE=own"},
+		"name in quotes":   {"[profile \"own\"]\nendpoint_url = RIGHT\n", "[own]\n" + keys, "AWS_PROFILE=own"},
+		"capitals":         {right, "[default]\nAWS_ACCESS_KEY_ID=hidden-1\nAWS_SECRET_ACCESS_KEY=hidden#se;cret\n"},
+		"beside the keys":  {wrong, plain + "endpoint_url = RIGHT\n"},
+		"for the plugin":   {"[default]\nsqs =\n  endpoint_url = WRONG\ns3 =\n  endpoint_url = RIGHT\n", plain},
+		"saved by Notepad": {"\ufeff" + strings.ReplaceAll(right, "\n", "\r\n"), "\xff\xfe" + strings.ReplaceAll(plain, "", "\x00")[1:]},
+		"byte order marks": {"\ufeff" + right, "\ufeff" + plain},
+		"indented":         {"  [default]\n  output =\n  endpoint_url = RIGHT\t# ours\n  [profile other]\n  endpoint_url = WRONG\n", plain},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := setUp(t, c[0], c[1], c[2])
 			s, err := open(false)
 			must(t, err)
-			if v, err := s.provider.Retrieve(); s.Endpoint() != m.URL || v.SecretAccessKey != "hidden#se;cret" || len(m.requests) > 0 {
+			if v, err := s.provider.Retrieve(t.Context()); s.Endpoint() != m.URL || v.SecretAccessKey != "hidden#se;cret" || len(m.requests) > 0 {
 				t.Fatalf("the endpoint is %s, and the secret %q, after the requests %q: %v", s.Endpoint(), v.SecretAccessKey, m.requests, err)
 			}
 			must(t, write(t, false))
@@ -67,12 +71,65 @@ func TestSettingsThatCannotBeFollowedNeverLeadToAmazon(t *testing.T) {
 		{"", "AWS_DEFAULT_PROFILE=absent", "no such profile"},
 		{"", "AWS_CONFIG_FILE=absent", "does not exist"},
 		{"", "AWS_REGION=fr-par", "no region of Amazon's"},
-		{"[profile own]\nrole_arn = arn\ncredential_source = Ec2InstanceMetadata\n", "AWS_PROFILE=own", "--s3-instance-role"},
 		{"[profile own]\nrole_arn = arn\nsource_profile = default\nmfa_serial = 1\n", "AWS_PROFILE=own", "mfa_serial"},
 	} {
 		setUp(t, c.config, "[default]\n"+keys, c.variables)
 		_, err := open(false)
 		wantError(t, err, c.want)
+	}
+}
+
+func TestNoSettingAloneAsksTheMetadataService(t *testing.T) {
+	const (
+		plain  = "[default]\nendpoint_url = RIGHT\n"
+		role   = "role_arn = arn:aws:iam::123456789012:role/backup\n"
+		source = "source_profile = base\n[profile base]\n"
+	)
+	for name, c := range map[string]struct {
+		config, variables string
+		refused           bool
+	}{
+		"no region":           {plain + keys, "AWS_REGION=", false},
+		"defaults, file":      {plain + keys + "defaults_mode = auto\n", "", false},
+		"defaults, variable":  {plain + keys, "AWS_DEFAULTS_MODE=auto", false},
+		"role without source": {plain + role, "", true},
+		"machine":             {plain + role + "credential_source = Ec2InstanceMetadata\n", "", true},
+		"container":           {plain + role + "credential_source = EcsContainer\n", "AWS_CONTAINER_CREDENTIALS_FULL_URI=RIGHT/role", true},
+		"chain":               {plain + role + source + role + "credential_source = Ec2InstanceMetadata\n", "", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := setUp(t, c.config, "", c.variables)
+			err, want := write(t, false), "[PUT /bucket/prefix/name]"
+			if c.refused {
+				wantError(t, err, "--s3-instance-role")
+				want = "[]"
+			}
+			if got := fmt.Sprint(m.requests); got != want {
+				t.Errorf("the requests are %s: %v", got, err)
+			}
+		})
+	}
+}
+
+func TestEndpointAndStyleChooseTheHost(t *testing.T) {
+	for _, c := range []struct{ config, variables, want string }{
+		{"", "", "bucket.s3.dualstack.eu-central-1.amazonaws.com"},
+		{"", "AWS_ENDPOINT_URL=https://s3.amazonaws.com", "bucket.s3.dualstack.eu-central-1.amazonaws.com"},
+		{"use_dualstack_endpoint = false", "", "bucket.s3.eu-central-1.amazonaws.com"},
+		{"use_fips_endpoint = true", "AWS_REGION=us-east-2", "bucket.s3-fips.us-east-2.amazonaws.com"},
+		{"s3 =\n  addressing_style = path", "", "s3.dualstack.eu-central-1.amazonaws.com"},
+		{"use_fips_endpoint = true\nendpoint_url = https://store.test", "", "store.test"},
+		{"endpoint_url = https://store.test\ns3 =\n  addressing_style = virtual", "", "bucket.store.test"},
+		{"endpoint_url = https://oss-cn-hangzhou.aliyuncs.com", "", "bucket.oss-cn-hangzhou.aliyuncs.com"},
+	} {
+		setUp(t, "[default]\n"+c.config, "[default]\n"+keys, c.variables)
+		s, err := open(false)
+		must(t, err)
+		s.provider.transport.Proxy = nil
+		s.provider.transport.DialContext = func(_ context.Context, _, addr string) (net.Conn, error) {
+			return nil, final{errors.New("dial " + addr)}
+		}
+		wantError(t, s.Delete(t.Context(), "name"), "dial "+c.want+":443")
 	}
 }
 

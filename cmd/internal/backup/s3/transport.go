@@ -2,6 +2,7 @@ package s3
 
 import (
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"net"
@@ -9,7 +10,6 @@ import (
 	"os"
 	"time"
 
-	"github.com/minio/minio-go/v7"
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
@@ -17,9 +17,13 @@ import (
 const Connections = 128
 
 func newTransport(caBundle string, o Options) (*http.Transport, error) {
-	t, err := minio.DefaultTransport(true)
-	if err != nil {
-		return nil, err
+	t := &http.Transport{
+		Proxy:               http.ProxyFromEnvironment,
+		TLSClientConfig:     new(tls.Config),
+		DisableCompression:  true,
+		IdleConnTimeout:     o.Timeout / 2,
+		MaxConnsPerHost:     Connections,
+		MaxIdleConnsPerHost: Connections,
 	}
 	if system, err := x509.SystemCertPool(); caBundle == "" && (err != nil || system.Equal(x509.NewCertPool())) {
 		t.TLSClientConfig.RootCAs = publicAuthorities()
@@ -33,8 +37,6 @@ func newTransport(caBundle string, o Options) (*http.Transport, error) {
 			return nil, fmt.Errorf("AWS_CA_BUNDLE: %s has no certificate", caBundle)
 		}
 	}
-	t.ResponseHeaderTimeout, t.IdleConnTimeout = 0, o.Timeout/2
-	t.MaxConnsPerHost, t.MaxIdleConnsPerHost = Connections, Connections
 	dial := o.Dial
 	if dial == nil {
 		dial = (&net.Dialer{Timeout: o.Timeout}).DialContext
