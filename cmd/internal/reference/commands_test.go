@@ -93,7 +93,7 @@ func exists(name string) bool {
 // absentCommands returns the list of absent commands. It fails unless each command of Redis 7.4
 // either exists or is refused with a reason.
 func absentCommands() (string, error) {
-	golden, err := os.ReadFile(root + "/command/testdata/redis.golden")
+	golden, err := os.ReadFile(root + "/internal/command/testdata/redis.golden")
 	redis := strings.Fields(sinceRecorded + " " + ofSentinel)
 	for line := range strings.Lines(string(golden)) {
 		redis = append(redis, strings.Fields(line)[0])
