@@ -197,7 +197,7 @@ func TestOtherFilesAreNamedAsWhatTheyAre(t *testing.T) {
 		"\xd0\xcf\x11\xe0":            "workbook",
 		"# settings\napp:\n  a: 1\n":  "YAML",
 		"[db]\nhost = a\n":            "bad JSON",
-		"name,value\na,1\n":           "a header with the columns key and value",
+		"item,price\na,1\n":           "a header with the columns key and value",
 		"k\x00e\x00y\x00":             "UTF-16 without a byte order mark",
 		"\ufeffkey,value\na,\xe9\n":   "this is not UTF-8",
 		"\x89PNG\x00":                 "binary",
@@ -348,5 +348,14 @@ func TestDirectoryRefusesKeysThatWouldNotComeBackWhole(t *testing.T) {
 	}
 	if entries, err := os.ReadDir(dir); err != nil || len(entries) > 0 {
 		t.Errorf("%v, %v", entries, err)
+	}
+}
+
+func TestTableWithTheColumnNameOrSettingIsRead(t *testing.T) {
+	for _, header := range []string{"name,value", "Setting,Value", "keys,values"} {
+		d, err := parseDump([]byte(header+"\na,1\n"), "", "", maxValueBytes)
+		if err != nil || len(d.pairs) != 1 || d.pairs[0].key != "a" || string(d.pairs[0].value) != "1" {
+			t.Errorf("%s: got %v, %v", header, d.pairs, err)
+		}
 	}
 }

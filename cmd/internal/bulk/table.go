@@ -27,8 +27,13 @@ type header struct {
 	likeExpiry []int          // the other columns whose names may mean that keys expire
 }
 
-// columnNames are the columns that have a meaning.
-var columnNames = []string{"key", "value", "key_base64", "value_base64", "flags", "type", snapshot.ExpiryField, ttlField}
+// columnNames has the names of each column, the best one first. Tables that people make themselves
+// often have the column name or setting.
+var columnNames = map[string][]string{
+	"key": {"key", "keys", "name", "setting"}, "value": {"value", "values", "val"},
+	"key_base64": {"key_base64"}, "value_base64": {"value_base64"}, "flags": {"flags"}, "type": {"type"},
+	snapshot.ExpiryField: {snapshot.ExpiryField}, ttlField: {ttlField},
+}
 
 // findHeader returns the first line that names a column of keys and one of values.
 func findHeader(text, separators string) (header, bool) {
@@ -60,9 +65,12 @@ func findHeader(text, separators string) (header, bool) {
 
 func findColumns(cells []string) map[string]int {
 	columns := map[string]int{}
-	for _, name := range columnNames {
-		if i := slices.IndexFunc(cells, func(cell string) bool { return sameName(cell, name) }); i >= 0 {
-			columns[name] = i
+	for column, names := range columnNames {
+		for _, name := range names {
+			if i := slices.IndexFunc(cells, func(cell string) bool { return sameName(cell, name) }); i >= 0 {
+				columns[column] = i
+				break
+			}
 		}
 	}
 	return columns

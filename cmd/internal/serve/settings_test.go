@@ -275,8 +275,8 @@ func TestRedisPortInJoinGetsAWarning(t *testing.T) {
 	}
 }
 
-func TestConfigurationTakesDaysAndALevelInAnyCase(t *testing.T) {
-	o, err := serveFlags(t, nil, nil, "replace-after: 1d\nlog-level: WARN")
+func TestConfigurationTakesDaysAndTheLevelWarning(t *testing.T) {
+	o, err := serveFlags(t, nil, nil, "replace-after: 1d\nlog-level: Warning")
 	if err != nil || o.Timing.Replace != 24*time.Hour || o.LogLevel != "warn" {
 		t.Errorf("%v, %s, %v", o.Timing.Replace, o.LogLevel, err)
 	}

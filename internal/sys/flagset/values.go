@@ -6,6 +6,7 @@
 package flagset
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"regexp"
@@ -202,7 +203,15 @@ func Choice(text *string, choices ...string) pflag.Value {
 
 // LogLevel is the lowest level of messages that are written.
 func LogLevel(level *string) pflag.Value {
-	return Choice(level, "debug", "info", "warn", "error")
+	return logLevel{Choice(level, "debug", "info", "warn", "error")}
+}
+
+// logLevel also takes the words of redis.conf, which people copy into their settings.
+type logLevel struct{ pflag.Value }
+
+func (l logLevel) Set(text string) error {
+	ofRedis := map[string]string{"warning": "warn", "notice": "info", "verbose": "debug"}
+	return l.Value.Set(cmp.Or(ofRedis[strings.ToLower(input.Trim(text))], text))
 }
 
 // FormatSize returns n exactly, in the largest unit that divides it.
