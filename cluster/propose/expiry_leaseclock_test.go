@@ -341,7 +341,7 @@ func TestDeadHoldersLockEndsOnTimeBetweenFarNodes(t *testing.T) {
 // restingLeader is a sweepingLeader at the level at which ticks rest, with an idle lease of an hour.
 func restingLeader(t *testing.T) (l leaseLeader, idle string) {
 	l = sweepingLeader(t)
-	must(t, <-do(l.Proposer, put(string(keyspace.Level), fmt.Sprint(keyspace.LevelLeaseRests))))
+	must(t, <-do(l.Proposer, put(string(keyspace.Level), fmt.Sprint(keyspace.FloorLevel))))
 	idle = l.grant(3_600_000)
 	time.Sleep(time.Second)
 	return l, idle
@@ -419,7 +419,7 @@ func TestHangOfAFollowersDiskKeepsNoDeadHoldersLock(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		var estimate atomic.Int64
 		l := sweepingLeader(t, func(o *Options) { o.SlowCommit = func() time.Duration { return time.Duration(estimate.Load()) } })
-		must(t, <-do(l.Proposer, put(string(keyspace.Level), fmt.Sprint(keyspace.LevelLeaseGrace))))
+		must(t, <-do(l.Proposer, put(string(keyspace.Level), fmt.Sprint(keyspace.FloorLevel))))
 		l.holdLock(3000)
 		estimate.Store(int64(7500 * time.Millisecond))
 		time.Sleep(2 * command.LeaseTick)
