@@ -136,11 +136,11 @@ func (n *Node) call(ctx context.Context, timeout time.Duration, addr string, x e
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	sent := time.Now()
-	if apart, ok := n.cfg.Peers.(ReportPeers); ok && isReport(x.op) {
-		data, err = apart.CallReport(ctx, addr, data)
-	} else {
-		data, err = n.cfg.Peers.Call(ctx, addr, Control, data)
+	channel := Control
+	if isReport(x.op) {
+		channel = Report
 	}
+	data, err = n.cfg.Peers.Call(ctx, addr, channel, data)
 	if err != nil {
 		return fmt.Errorf("%s: %w", x.op, err) // the error contains addr
 	}

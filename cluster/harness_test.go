@@ -403,7 +403,7 @@ type answerFields map[string]json.RawMessage
 func (p answers) Call(ctx context.Context, addr string, ch Channel, req []byte) ([]byte, error) {
 	data, err := p.Peers.Call(ctx, addr, ch, req)
 	change := p.change.Load()
-	if change == nil || ch != Control || err != nil {
+	if change == nil || ch == Confirm || err != nil {
 		return data, err
 	}
 	var asked envelope

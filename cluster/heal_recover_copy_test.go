@@ -22,7 +22,7 @@ func TestRecoveryRefusesAHalfHealedDirectory(t *testing.T) {
 			id.Healing = &datadir.Healing{Fault: datadir.Damaged, Old: "n1~old"}
 			return nil
 		}))
-		if _, err := datadir.Recover(n.cfg.Dir); !errors.Is(err, ErrIdentity) || !strings.Contains(err.Error(), datadir.AsideDir(n.cfg.Dir, "n1~old")) {
+		if _, err := new(datadir.Computer).Recover(n.cfg.Dir); !errors.Is(err, ErrIdentity) || !strings.Contains(err.Error(), datadir.AsideDir(n.cfg.Dir, "n1~old")) {
 			t.Errorf("the recovery ends with %v", err)
 		}
 	})

@@ -11,6 +11,7 @@ import (
 	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
+	"github.com/raftcask/raftcask/internal/sys/host"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
@@ -38,11 +39,11 @@ func TestRecoveryKilledAtAnyStepIsFinishedByTheNext(t *testing.T) {
 			}
 			c.stopAll()
 			dir := filepath.Join(c.dir, survivor.id)
-			before, err := datadir.Inspect(dir)
+			before, err := new(datadir.Computer).Inspect(dir)
 			if err != nil || before.NodeID != survivor.id || !slices.Equal(before.Voters, []string{"n1", "n2", "n3"}) || before.Last <= before.Applied {
 				t.Fatalf("found %+v, %v", before, err)
 			}
-			killed := clustertest.KilledAtEachStep(t, dir, func(fs vfs.FS) error { _, err := datadir.RecoverOn(fs, dir); return err })
+			killed := clustertest.KilledAtEachStep(t, dir, func(fs vfs.FS) error { _, err := (datadir.Computer{Host: host.Host{FS: fs}}).Recover(dir); return err })
 			refused := 0
 			for i, dir := range killed {
 				if _, err := datadir.NodeID(dir, survivor.id); err != nil {
@@ -50,14 +51,14 @@ func TestRecoveryKilledAtAnyStepIsFinishedByTheNext(t *testing.T) {
 					if !strings.Contains(err.Error(), "run \"raftcask recover --yes") {
 						t.Errorf("killed at step %d: a start says %v", i, err)
 					}
-				} else if r, err := datadir.Inspect(dir); err != nil || (r.ClusterID != before.ClusterID && len(r.Voters) != 1) {
+				} else if r, err := new(datadir.Computer).Inspect(dir); err != nil || (r.ClusterID != before.ClusterID && len(r.Voters) != 1) {
 					t.Errorf("killed at step %d: a node starts from %+v, %v", i, r, err)
 				}
-				if _, err := datadir.Recover(dir); err != nil {
+				if _, err := new(datadir.Computer).Recover(dir); err != nil {
 					t.Errorf("killed at step %d: the next recovery says %v", i, err)
 				}
 				// No new write may get the revision of a write that was lost with the other nodes.
-				r, err := datadir.Inspect(dir)
+				r, err := new(datadir.Computer).Inspect(dir)
 				if err != nil || r.Last <= before.Last+1<<30 || !slices.Equal(r.Voters, []string{survivor.id}) || r.ClusterID == before.ClusterID || r.Keys != 22 {
 					t.Errorf("killed at step %d: the next recovery makes %+v of it, %v", i, r, err)
 				}
@@ -81,7 +82,7 @@ func TestRecoveredNodeStartsAgain(t *testing.T) {
 		c, n := oneNode(t, func(cfg *Config) { cfg.Engine.SegmentBytes = 16 << 10 })
 		c.write("old", "1")
 		c.kill(n)
-		if _, err := datadir.Recover(filepath.Join(c.dir, "n1")); err != nil {
+		if _, err := new(datadir.Computer).Recover(filepath.Join(c.dir, "n1")); err != nil {
 			t.Fatal(err)
 		}
 		n = c.startAgain(n)[0]
@@ -103,11 +104,11 @@ func TestNewClusterReplacesNoBackupOfTheOldOne(t *testing.T) {
 	t.Parallel()
 	for name, found := range map[string]func(copied, dir string) error{
 		"recover DIR": func(copied, dir string) error {
-			_, err := datadir.Recover(copied)
+			_, err := new(datadir.Computer).Recover(copied)
 			return errors.Join(err, os.Rename(copied, dir))
 		},
 		"recover --backup STORE": func(copied, dir string) error {
-			_, err := datadir.Restore(t.Context(), filepath.Join(datadir.Group(copied), "cask"), dir, "n1")
+			_, err := new(datadir.Computer).Restore(t.Context(), filepath.Join(datadir.Group(copied), "cask"), dir, "n1")
 			return err
 		},
 	} {
@@ -134,16 +135,16 @@ func TestNewClusterReplacesNoBackupOfTheOldOne(t *testing.T) {
 func TestRecoverRefusesWhatItCannotKnow(t *testing.T) {
 	t.Parallel()
 	clustertest.InVirtualTime(t, func(t *testing.T) {
-		if _, err := datadir.Inspect(t.TempDir()); !errors.Is(err, ErrIdentity) {
+		if _, err := new(datadir.Computer).Inspect(t.TempDir()); !errors.Is(err, ErrIdentity) {
 			t.Errorf("an empty directory: %v", err)
 		}
 		c, n := oneNode(t, nil)
-		if _, err := datadir.Recover(n.cfg.Dir); !errors.Is(err, engine.ErrLocked) {
+		if _, err := new(datadir.Computer).Recover(n.cfg.Dir); !errors.Is(err, engine.ErrLocked) {
 			t.Errorf("a running node: %v", err)
 		}
 		alone := c.mustStart("n2", "", 0)
 		c.kill(alone)
-		if _, err := datadir.Recover(alone.cfg.Dir); err == nil || !strings.Contains(err.Error(), "in no cluster yet") {
+		if _, err := new(datadir.Computer).Recover(alone.cfg.Dir); err == nil || !strings.Contains(err.Error(), "in no cluster yet") {
 			t.Errorf("a node without a cluster: %v", err)
 		}
 		a, b := &datadir.Recovery{LastTerm: 3, Last: 10}, &datadir.Recovery{LastTerm: 2, Last: 99}
@@ -164,7 +165,7 @@ func TestSalvagedStoreBecomesACluster(t *testing.T) {
 	for name, from := range map[string]string{"salvaged store": salvaged, "backup of an embedded store": clustertest.Backup(t, false)} {
 		clustertest.Run(t, name, func(t *testing.T) {
 			c := newTestCluster(t, nil)
-			if _, err := datadir.Restore(t.Context(), from, filepath.Join(c.dir, "r1"), "r1"); err != nil {
+			if _, err := new(datadir.Computer).Restore(t.Context(), from, filepath.Join(c.dir, "r1"), "r1"); err != nil {
 				t.Fatal(err)
 			}
 			n := c.mustStart("r1", "", 0)

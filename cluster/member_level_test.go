@@ -230,7 +230,7 @@ func TestRestoredDirectoryHasTheLevelOfItsBackup(t *testing.T) {
 		_, err := n.group.store.Backup(t.Context(), backup)
 		must(t, err)
 		c.kill(n)
-		_, err = datadir.Restore(t.Context(), backup, filepath.Join(c.dir, "r1"), "r1")
+		_, err = new(datadir.Computer).Restore(t.Context(), backup, filepath.Join(c.dir, "r1"), "r1")
 		must(t, err)
 		identity, err := datadir.OpenIdentity(vfs.OS(), filepath.Join(c.dir, "r1"), "r1")
 		must(t, err)

@@ -30,7 +30,7 @@ func hideWatermarksOfN1(cfg *Config) {
 
 func (p withoutWatermarks) Call(ctx context.Context, addr string, ch Channel, req []byte) ([]byte, error) {
 	to, _, _ := strings.Cut(addr, "@")
-	if held := p.old.Load(); ch != Control || held != p.self && held != datadir.NameOf(to) {
+	if held := p.old.Load(); ch == Confirm || held != p.self && held != datadir.NameOf(to) {
 		return p.Peers.Call(ctx, addr, ch, req)
 	}
 	strip := func(data []byte, err error) ([]byte, error) {

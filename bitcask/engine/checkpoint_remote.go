@@ -31,10 +31,7 @@ type RemoteCheckpoint = backup.Remote
 type BackupOrigin = backup.Origin
 
 // OriginOfBackup returns the zero value unless dir holds the backup of a RemoteCheckpoint.
-func OriginOfBackup(dir string) BackupOrigin { return OriginOfBackupOn(vfs.OS(), dir) }
-
-// OriginOfBackupOn is OriginOfBackup on any file system.
-func OriginOfBackupOn(fs vfs.FS, dir string) BackupOrigin { return backup.OriginIn(fs, dir) }
+func OriginOfBackup(fs vfs.FS, dir string) BackupOrigin { return backup.OriginIn(fs, dir) }
 
 // KeysOfBackupOn returns how many keys the generation in dir has. It reads only the manifest, and
 // returns nil if that records no number or cannot be read.

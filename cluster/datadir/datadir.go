@@ -27,10 +27,7 @@ func Group(dir string) string { return filepath.Join(dir, groupsDir, "0000") }
 // anything else is written there: otherwise two processes that start for the first time would
 // create two identities. If another process has the directory, the error is engine.ErrLocked. If
 // the directory belongs to an engine, the error is ErrRefused.
-func Lock(dir string) (io.Closer, error) { return LockOn(vfs.OS(), dir) }
-
-// LockOn is Lock on the given file system.
-func LockOn(fs vfs.FS, dir string) (io.Closer, error) {
+func Lock(fs vfs.FS, dir string) (io.Closer, error) {
 	if err := refuseStore(fs, dir); err != nil {
 		return nil, err
 	}

@@ -2,10 +2,11 @@
 // data. It refuses a directory from which no node may start, because the node would vote twice, or
 // would forget what it has acknowledged. Tools use this package without a running node:
 //
-//	lock, err := datadir.Lock(dir)                     // one process at a time
-//	r, err := datadir.Inspect(dir)                     // what a stopped node has
-//	r, err = datadir.Recover(dir)                      // makes a new cluster from one node's data
-//	r, err = datadir.Restore(ctx, backup, dir, "n1")   // makes a new cluster from a backup
+//	var machine datadir.Computer
+//	lock, err := datadir.Lock(fs, dir)                 // one process at a time
+//	r, err := machine.Inspect(dir)                     // what a stopped node has
+//	r, err = machine.Recover(dir)                      // makes a new cluster from one node's data
+//	r, err = machine.Restore(ctx, backup, dir, "n1")   // makes a new cluster from a backup
 //
 // This package is a part of the server, and is not meant for applications. They use the packages
 // client, bitcask and node.

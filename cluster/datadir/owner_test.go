@@ -16,13 +16,13 @@ func TestLookingAsRootLeavesTheNodeItsFiles(t *testing.T) {
 		t.Skip("needs root")
 	}
 	dir := filepath.Join(t.TempDir(), "n1")
-	if _, err := Restore(t.Context(), clustertest.Backup(t, true), dir, "n1"); err != nil {
+	if _, err := new(Computer).Restore(t.Context(), clustertest.Backup(t, true), dir, "n1"); err != nil {
 		t.Fatal(err)
 	}
 	if out, err := exec.Command("chown", "-R", "65532", dir).CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v", out, err)
 	}
-	if _, err := Inspect(dir); err != nil {
+	if _, err := new(Computer).Inspect(dir); err != nil {
 		t.Fatal(err)
 	}
 	if taken, err := exec.Command("find", dir, "!", "-user", "65532").Output(); err != nil || len(taken) > 0 {

@@ -60,10 +60,6 @@ func (r *Recovery) NewerThan(other *Recovery) bool {
 	return r.Last > other.Last
 }
 
-// Inspect reads the directory of a stopped node. It changes only what every start changes; for
-// example, it cuts off a torn tail.
-func Inspect(dir string) (*Recovery, error) { return Computer{}.Inspect(dir) }
-
 // Computer has the directories that are inspected, recovered or restored. The zero value is this
 // machine. The simulation has others.
 type Computer struct{ Host host.Host }
@@ -75,9 +71,10 @@ func (c Computer) isReal() bool {
 	return c.Host.FS == nil || overlay
 }
 
-// Inspect is the function Inspect on this computer.
+// Inspect reads the directory of a stopped node. It changes only what every start changes; for
+// example, it cuts off a torn tail.
 func (c Computer) Inspect(dir string) (*Recovery, error) {
-	o, err := c.openOffline(dir, LockOn)
+	o, err := c.openOffline(dir, Lock)
 	if err != nil {
 		return nil, err
 	}
@@ -92,16 +89,8 @@ func (c Computer) Inspect(dir string) (*Recovery, error) {
 //
 // The new cluster begins with a snapshot of this data. Its log begins at a much higher index (see
 // firstIndex), so no new write gets the revision of a lost one.
-func Recover(dir string) (*Recovery, error) { return Computer{}.Recover(dir) }
-
-// RecoverOn is Recover on any file system.
-func RecoverOn(fs vfs.FS, dir string) (*Recovery, error) {
-	return Computer{host.Host{FS: fs}}.Recover(dir)
-}
-
-// Recover is the function Recover on this computer.
 func (c Computer) Recover(dir string) (*Recovery, error) {
-	o, err := c.openOffline(dir, LockOn)
+	o, err := c.openOffline(dir, Lock)
 	if err != nil {
 		return nil, err
 	}
@@ -165,7 +154,7 @@ func (c Computer) openOffline(dir string, lock func(fs vfs.FS, dir string) (io.C
 	if o.store, err = engine.Open(storeDir(dir), &engine.Options{FS: fs, Replicated: true, Logger: slog.New(slog.DiscardHandler)}); err != nil {
 		return nil, fmt.Errorf("open the data: %w", err)
 	}
-	if o.stable, err = votes.OpenOn(&c.Host, filepath.Join(group, "raft.db"), saferaft.NewDiskWatch(time.Minute, stop), stop); err != nil {
+	if o.stable, err = votes.Open(&c.Host, filepath.Join(group, "raft.db"), saferaft.NewDiskWatch(time.Minute, stop), stop); err != nil {
 		return nil, fmt.Errorf("open raft's term and vote: %w", err)
 	}
 	if !id.Recovering { // an unfinished recovery may have left the old store's id in raft.db (see renewStore)

@@ -11,11 +11,6 @@ import (
 
 // RestoreAndReplay is Restore for a backup that has later log entries. After the copy it calls
 // replay, which appends and commits them.
-func RestoreAndReplay(ctx context.Context, backup, dir, nodeID string, replay func(*engine.Store) error) (*Recovery, error) {
-	return Computer{}.RestoreAndReplay(ctx, backup, dir, nodeID, replay)
-}
-
-// RestoreAndReplay is the function RestoreAndReplay on this computer.
 func (c Computer) RestoreAndReplay(ctx context.Context, backup, dir, nodeID string, replay func(*engine.Store) error) (*Recovery, error) {
 	return c.restore(dir, nodeID, func(fs vfs.FS, to string) error {
 		options := &engine.Options{FS: fs, Replicated: true, Logger: slog.New(slog.DiscardHandler)}

@@ -28,21 +28,11 @@ import (
 //
 // Other nodes join, and receive that snapshot. Giving the backup to several nodes would be faster,
 // but they would have to make sure that all have the same one.
-func Restore(ctx context.Context, backup, dir, nodeID string) (*Recovery, error) {
-	return Computer{}.Restore(ctx, backup, dir, nodeID)
-}
-
-// Restore is the function Restore on this computer.
 func (c Computer) Restore(ctx context.Context, backup, dir, nodeID string) (*Recovery, error) {
 	return c.restore(dir, nodeID, func(fs vfs.FS, to string) error { return copyStore(ctx, fs, backup, to) })
 }
 
 // RestoreArchive is Restore for the archive of a backup. It reads the archive to its end.
-func RestoreArchive(ctx context.Context, archive io.Reader, dir, nodeID string) (*Recovery, error) {
-	return Computer{}.RestoreArchive(ctx, archive, dir, nodeID)
-}
-
-// RestoreArchive is the function RestoreArchive on this computer.
 func (c Computer) RestoreArchive(ctx context.Context, archive io.Reader, dir, nodeID string) (*Recovery, error) {
 	return c.restore(dir, nodeID, func(fs vfs.FS, to string) error {
 		_, err := engine.RestoreArchive(ctx, archive, to, &engine.Options{FS: fs})
@@ -57,7 +47,7 @@ func (c Computer) restore(dir, nodeID string, fill func(fs vfs.FS, to string) er
 		return nil, err
 	}
 	made := c.missingDirs(dir)
-	lock, err := LockOn(fs, dir)
+	lock, err := Lock(fs, dir)
 	if err != nil {
 		return nil, err
 	}

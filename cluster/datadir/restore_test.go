@@ -31,9 +31,9 @@ func TestRestoreIntoWhatOperatorsHave(t *testing.T) {
 	for name, dir := range dirs {
 		t.Run(name, func(t *testing.T) {
 			dir := dir(t)
-			r, err := Restore(t.Context(), backup, dir, "r1")
+			r, err := new(Computer).Restore(t.Context(), backup, dir, "r1")
 			must(t, err)
-			again, err := Inspect(dir)
+			again, err := new(Computer).Inspect(dir)
 			must(t, err)
 			if r.Keys != 10 || r.Applied < 10+keyspace.SkippedIndexes || r.NodeID != "r1" || again.Keys != 10 || again.ClusterID != r.ClusterID || again.Interrupted || again.Term != 4 {
 				t.Errorf("restored %+v, found %+v", r, again)
@@ -41,7 +41,7 @@ func TestRestoreIntoWhatOperatorsHave(t *testing.T) {
 			if older := (&Recovery{LastTerm: again.AppliedTerm, Last: again.Applied - 1}); !again.NewerThan(older) {
 				t.Errorf("it has no log, and recover would prefer an older directory: %+v", again)
 			}
-			if _, err := Restore(t.Context(), backup, dir, "r1"); err == nil || !strings.Contains(err.Error(), "is not empty") {
+			if _, err := new(Computer).Restore(t.Context(), backup, dir, "r1"); err == nil || !strings.Contains(err.Error(), "is not empty") {
 				t.Errorf("a second time: %v", err)
 			}
 		})
@@ -59,7 +59,7 @@ func TestSecondRestoreGivesNoRevisionAgain(t *testing.T) {
 	var revisions []uint64
 	for range 2 {
 		dir := filepath.Join(t.TempDir(), "r1")
-		r, err := Restore(t.Context(), backup, dir, "r1")
+		r, err := new(Computer).Restore(t.Context(), backup, dir, "r1")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -89,7 +89,7 @@ func TestRestoreThatFailsLeavesNothing(t *testing.T) {
 	} {
 		empty, missing := t.TempDir(), filepath.Join(t.TempDir(), "n")
 		for _, dir := range []string{empty, missing} {
-			if _, err := Restore(t.Context(), c.backup, dir, c.id); err == nil || !strings.Contains(err.Error(), c.want) {
+			if _, err := new(Computer).Restore(t.Context(), c.backup, dir, c.id); err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%s: got %v, want %q", c.name, err, c.want)
 			}
 		}
@@ -115,13 +115,13 @@ func TestRestoreLeavesNoAcknowledgedWriteOut(t *testing.T) {
 		must(t, err)
 	}
 	must(t, errors.Join(s.Commit(1), s.Close()))
-	if _, err := Restore(t.Context(), store, t.TempDir(), "r1"); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "cask salvage") {
+	if _, err := new(Computer).Restore(t.Context(), store, t.TempDir(), "r1"); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "cask salvage") {
 		t.Errorf("a store with an entry that may have been acknowledged: %v", err)
 	}
 	if _, err := engine.Salvage(t.Context(), store, saved, nil); err != nil {
 		t.Fatal(err)
 	}
-	if r, err := Restore(t.Context(), saved, t.TempDir(), "r1"); err != nil || r.Keys != 2 {
+	if r, err := new(Computer).Restore(t.Context(), saved, t.TempDir(), "r1"); err != nil || r.Keys != 2 {
 		t.Errorf("what was salvaged became %+v, %v", r, err)
 	}
 }
@@ -132,7 +132,7 @@ func TestRestoreKilledAtAnyStepFoundsNoEmptyCluster(t *testing.T) {
 	backup, dir := clustertest.Backup(t, true), t.TempDir()
 	whole := 0
 	again := func(step int, dir string) {
-		if r, err := Restore(t.Context(), backup, dir, "r2"); err != nil || r.Keys != 10 {
+		if r, err := new(Computer).Restore(t.Context(), backup, dir, "r2"); err != nil || r.Keys != 10 {
 			t.Errorf("killed at step %d: the next restore gives %+v, %v", step, r, err)
 		}
 	}
@@ -145,7 +145,7 @@ func TestRestoreKilledAtAnyStepFoundsNoEmptyCluster(t *testing.T) {
 			continue
 		}
 		if _, err := NodeID(dir, "r1"); err != nil {
-			if _, taken := Recover(dir); taken == nil {
+			if _, taken := new(Computer).Recover(dir); taken == nil {
 				t.Errorf("killed at step %d: recover without the backup takes it", i)
 			}
 			if _, err := NodeID(dir, "r1"); err == nil || !strings.Contains(err.Error(), "repeat \"raftcask restore\"") {
@@ -155,7 +155,7 @@ func TestRestoreKilledAtAnyStepFoundsNoEmptyCluster(t *testing.T) {
 			continue
 		}
 		whole++
-		if r, err := Inspect(dir); err != nil || r.Keys != 10 || r.ClusterID == "" {
+		if r, err := new(Computer).Inspect(dir); err != nil || r.Keys != 10 || r.ClusterID == "" {
 			t.Errorf("killed at step %d: a node starts from %+v, %v", i, r, err)
 		}
 	}
@@ -167,7 +167,7 @@ func TestRestoreKilledAtAnyStepFoundsNoEmptyCluster(t *testing.T) {
 // TestRemovedNodeCanBeRecovered: its data may be needed if the others are lost later.
 func TestRemovedNodeCanBeRecovered(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "n1")
-	if _, err := Restore(t.Context(), clustertest.Backup(t, true), dir, "n1"); err != nil {
+	if _, err := new(Computer).Restore(t.Context(), clustertest.Backup(t, true), dir, "n1"); err != nil {
 		t.Fatal(err)
 	}
 	ids, err := OpenIdentity(vfs.OS(), dir, "n1")
@@ -178,7 +178,7 @@ func TestRemovedNodeCanBeRecovered(t *testing.T) {
 	if _, err := NodeID(dir, "n1"); !errors.Is(err, ErrRefused) {
 		t.Errorf("a removed node starts: %v", err)
 	}
-	if _, err := Recover(dir); err != nil {
+	if _, err := new(Computer).Recover(dir); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := NodeID(dir, "n1"); err != nil {
@@ -193,7 +193,7 @@ func stalledRestore(t *testing.T, dir string) (breakPipe func()) {
 	archive, pipe := io.Pipe()
 	failed := make(chan error)
 	go func() {
-		_, err := RestoreArchive(t.Context(), archive, dir, "r1")
+		_, err := new(Computer).RestoreArchive(t.Context(), archive, dir, "r1")
 		_ = archive.Close() // ends the write below if the restore has not read
 		failed <- err
 	}()
@@ -212,10 +212,10 @@ func TestRunningRestoreIsNotCalledInterrupted(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "r1")
 	breakPipe := stalledRestore(t, dir)
 	defer breakPipe()
-	if _, err := Lock(dir); !errors.Is(err, engine.ErrLocked) {
+	if _, err := Lock(vfs.OS(), dir); !errors.Is(err, engine.ErrLocked) {
 		t.Errorf("a node that starts gets %v", err)
 	}
-	if _, err := Restore(t.Context(), clustertest.Backup(t, true), dir, "r1"); !errors.Is(err, engine.ErrLocked) {
+	if _, err := new(Computer).Restore(t.Context(), clustertest.Backup(t, true), dir, "r1"); !errors.Is(err, engine.ErrLocked) {
 		t.Errorf("a second restore gets %v", err)
 	}
 }
@@ -226,10 +226,10 @@ func TestFailedRestoreLeavesTheDataOfALaterOne(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "r1")
 	breakPipe := stalledRestore(t, dir)
 	must(t, os.RemoveAll(dir))
-	_, err := Restore(t.Context(), clustertest.Backup(t, true), dir, "r1")
+	_, err := new(Computer).Restore(t.Context(), clustertest.Backup(t, true), dir, "r1")
 	must(t, err)
 	breakPipe()
-	if r, err := Inspect(dir); err != nil || r.Keys != 10 {
+	if r, err := new(Computer).Inspect(dir); err != nil || r.Keys != 10 {
 		t.Errorf("the second restore has become %+v, %v", r, err)
 	}
 }

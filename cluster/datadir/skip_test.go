@@ -22,22 +22,22 @@ func TestRestoreAfterARepeatedRecoverHasHigherRevisions(t *testing.T) {
 		mustRise := func(r *Recovery, err error) {
 			t.Helper()
 			must(t, err)
-			r, err = Inspect(r.Dir)
+			r, err = new(Computer).Inspect(r.Dir)
 			must(t, err)
 			if r.Applied <= reached {
 				t.Errorf("revision %d follows %d", r.Applied, reached)
 			}
 			reached = r.Applied
 		}
-		mustRise(Restore(t.Context(), backup, dir, "n1"))
+		mustRise(new(Computer).Restore(t.Context(), backup, dir, "n1"))
 		for _, pause := range []time.Duration{time.Hour, 0, time.Second} {
 			time.Sleep(pause)
-			mustRise(Recover(dir))
+			mustRise(new(Computer).Recover(dir))
 		}
 		changeOffline(t, dir, func(*engine.Batch) {}) // as the first entry of a leader, which has no time
 		for _, from := range []string{storeDir(dir), backup} {
 			time.Sleep(time.Second)
-			mustRise(Restore(t.Context(), from, t.TempDir(), "n1"))
+			mustRise(new(Computer).Restore(t.Context(), from, t.TempDir(), "n1"))
 		}
 	})
 }
@@ -46,13 +46,13 @@ func TestRecoverExpiresNoKeyOfAClusterWhoseClockWasCorrected(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(backupTime))
 		dir := t.TempDir()
-		_, err := Restore(t.Context(), clustertest.Backup(t, true), dir, "n1")
+		_, err := new(Computer).Restore(t.Context(), clustertest.Backup(t, true), dir, "n1")
 		must(t, err)
 		changeOffline(t, dir, func(b *engine.Batch) {
 			must(t, b.Put(keyspace.Clock, fmt.Append(nil, time.Hour.Milliseconds()), 0))
 		})
 		time.Sleep(time.Hour + time.Second)
-		_, err = Recover(dir)
+		_, err = new(Computer).Recover(dir)
 		must(t, err)
 		store, err := engine.OpenReadOnly(storeDir(dir), nil)
 		must(t, err)
@@ -65,7 +65,7 @@ func TestRecoverExpiresNoKeyOfAClusterWhoseClockWasCorrected(t *testing.T) {
 
 // changeOffline commits an entry without a time.
 func changeOffline(t *testing.T, dir string, fill func(*engine.Batch)) {
-	o, err := Computer{}.openOffline(dir, LockOn)
+	o, err := Computer{}.openOffline(dir, Lock)
 	must(t, err)
 	var batch engine.Batch
 	batch.Reset(0, 0)

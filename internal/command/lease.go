@@ -196,9 +196,6 @@ func (l *lease) end(tx Tx) (keys int) {
 	return keys
 }
 
-// EndLease is ExpireLease without a grace.
-func EndLease(tx Tx, timer []byte) (err error) { return ExpireLease(tx, timer, 0) }
-
 // ExpireLease ends the lease with the given timer (package keyspace), if its deadline has passed by
 // grace. Otherwise it sets the timer again. The leader calls it for each timer that has expired.
 // grace is how long a renewal that was sent in time may still be on its way.

@@ -55,17 +55,14 @@ func (f forwarder) Call(ctx context.Context, addr string, kind transport.Kind, g
 // peers adapts the peer port to the cluster.
 type peers struct{ port *transport.Peer }
 
-// CallReport implements cluster.ReportPeers.
-func (p peers) CallReport(ctx context.Context, addr string, req []byte) ([]byte, error) {
-	return p.port.CallApart(ctx, addr, transport.KindControl, groupID, req)
-}
-
 func (p peers) Call(ctx context.Context, addr string, ch cluster.Channel, req []byte) ([]byte, error) {
 	switch ch {
 	case cluster.Confirm:
 		return p.port.Call(ctx, addr, transport.KindConfirm, groupID, req)
 	case cluster.Control:
 		return p.port.Call(ctx, addr, transport.KindControl, groupID, req)
+	case cluster.Report:
+		return p.port.CallApart(ctx, addr, transport.KindControl, groupID, req)
 	}
 	return nil, fmt.Errorf("no connections of kind %d", ch)
 }

@@ -207,7 +207,7 @@ func (s *Server) awaitHealing(ctx context.Context, damage error) (_ datadir.Heal
 		s.serving.Wait()
 	}()
 	fs := s.guard.FS
-	lock, err := datadir.LockOn(fs, s.cfg.DataDir)
+	lock, err := datadir.Lock(fs, s.cfg.DataDir)
 	if err != nil {
 		return datadir.Healing{}, err
 	}

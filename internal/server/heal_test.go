@@ -507,7 +507,7 @@ func TestVolumeThatIsMountedUnderARunningNodeIsNotWritten(t *testing.T) {
 	mount := &mountPoint{}
 	for _, disk := range []*simdisk.Mem{volume, below} {
 		mount.use(disk)
-		if _, err := datadir.LockOn(mount, rackDir); err != nil {
+		if _, err := datadir.Lock(mount, rackDir); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Microsecond)

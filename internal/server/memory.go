@@ -40,13 +40,10 @@ func (s *Server) fitClients(index, memory int64) {
 	}
 }
 
-// LimitHeap makes Go collect garbage before the process reaches the limit of its container or
-// machine, which Go does not know. GOMEMLIMIT overrides this. LimitHeap concerns the whole process,
-// so Start does not call it.
-func LimitHeap() { limitHeap(memoryLimit("/")) }
-
-// KeepHeapLimited is LimitHeap until ctx ends. The index is outside the heap, so the heap gets less
-// as the index grows. The limit of a container can change too.
+// KeepHeapLimited makes Go collect garbage before the process reaches the limit of its container or
+// machine, until ctx ends. GOMEMLIMIT overrides this. The index is outside the heap, so the heap
+// gets less as the index grows. The limit of a container can change too. KeepHeapLimited concerns
+// the whole process, so Start does not call it.
 func KeepHeapLimited(ctx context.Context) {
 	memory, readAt := memoryLimit("/"), time.Now()
 	limitHeap(memory)

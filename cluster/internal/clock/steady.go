@@ -32,11 +32,8 @@ type Steady struct {
 	suspended atomic.Int64  // ns for which the machine was suspended since then
 }
 
-// NewSteady returns a clock that begins now.
-func NewSteady() *Steady { return NewSteadyOn(nil) }
-
-// NewSteadyOn is NewSteady on a machine with the given uptime.
-func NewSteadyOn(sinceBoot Uptime) *Steady {
+// NewSteady returns a clock that begins now. A nil sinceBoot is the uptime of this machine.
+func NewSteady(sinceBoot Uptime) *Steady {
 	s := &Steady{sinceBoot: sinceBoot, start: time.Now()}
 	_, s.uptime = sinceBoot.read() // read after s.start: otherwise, a pause between the two would look like a suspended machine
 	return s

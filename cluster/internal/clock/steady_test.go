@@ -19,7 +19,7 @@ func TestRestartedNodeKnowsTheTime(t *testing.T) {
 	}
 	ahead := time.Duration(0)
 	start := func() *Clock {
-		c := New(func() time.Time { return time.Now().Add(ahead) }, NewSteady().Now, clustertest.Log(t))
+		c := New(func() time.Time { return time.Now().Add(ahead) }, NewSteady(nil).Now, clustertest.Log(t))
 		c.Resume(disk, "group")
 		return c
 	}
@@ -44,7 +44,7 @@ func TestAgeCountsTheTimeAsleep(t *testing.T) {
 	if boot, _ := machineUptime(); boot == "" {
 		t.Skip("this system does not tell the machine's uptime")
 	}
-	s := NewSteady()
+	s := NewSteady(nil)
 	before := s.Now()
 	s.uptime -= time.Hour // as if the machine had been suspended for an hour
 	s.Look()

@@ -101,7 +101,7 @@ func TestHangingDiskAsksForNoPromise(t *testing.T) {
 
 // TestVoterKeepsThePromiseOfItsLastProcess: the promise holds until a leader releases the voter.
 func TestVoterKeepsThePromiseOfItsLastProcess(t *testing.T) {
-	v := NewVoter(0, true, time.Hour, clock.NewSteady())
+	v := NewVoter(0, true, time.Hour, clock.NewSteady(nil))
 	stored := func() uint64 { return 7 }
 	if _, err := v.Answer(encodeConfirm(0, 1, 7), 7, stored); err != nil || !v.Promised() {
 		t.Errorf("it would break a promise of its last process: %v", err)

@@ -58,7 +58,7 @@ func refused(context.Context, uint64, uint64) (confirmAnswer, error) {
 // newRounds returns Rounds that give up after twice the heartbeat.
 func newRounds(q *fakeQuorum, call func(context.Context, string, []byte) ([]byte, error), heartbeat time.Duration) *Rounds {
 	return New(Options{
-		Leading: q.leading, Voters: q.voters, Call: call, Heartbeat: heartbeat, Clock: clock.NewSteady(), Stats: &Stats{},
+		Leading: q.leading, Voters: q.voters, Call: call, Heartbeat: heartbeat, Clock: clock.NewSteady(nil), Stats: &Stats{},
 		Stalled: func() error { return nil },
 	})
 }

@@ -11,12 +11,13 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/bitcask/engine"
+	"github.com/raftcask/raftcask/internal/sys/host"
 )
 
 // written returns a file with so many notes.
 func written(t testing.TB, notes int) []byte {
 	path := filepath.Join(t.TempDir(), "raft.db")
-	s, err := Open(path, noWatch(), func(error) {})
+	s, err := Open(&host.Host{}, path, noWatch(), func(error) {})
 	random := rand.New(rand.NewPCG(1, 2))
 	for i := 0; i < notes && err == nil; i++ { // each write checks the pages
 		err = s.Note(fmt.Sprint("note ", random.IntN(notes)), strings.Repeat("x", random.IntN(30*notes)))
@@ -47,7 +48,7 @@ func TestNoFlippedBitEndsTheProcess(t *testing.T) {
 			damaged := slices.Clone(file)
 			damaged[int(root.root*root.pageBytes)+at] ^= bit
 			must(t, os.WriteFile(path, damaged, 0o600))
-			s, err := Open(path, noWatch(), func(error) {})
+			s, err := Open(&host.Host{}, path, noWatch(), func(error) {})
 			if errors.Is(err, engine.ErrCorrupt) {
 				refused++
 				continue
@@ -64,7 +65,7 @@ func TestNoFlippedBitEndsTheProcess(t *testing.T) {
 func TestFileThatIsWipedInUseIsDamageAndCanBeClosed(t *testing.T) {
 	for _, size := range []int{0, 32 << 10} {
 		path := filepath.Join(t.TempDir(), "raft.db")
-		s, err := Open(path, noWatch(), func(error) {})
+		s, err := Open(&host.Host{}, path, noWatch(), func(error) {})
 		must(t, err)
 		must(t, os.WriteFile(path, make([]byte, size), 0o600))
 		if err := s.SetTerm(2); !errors.Is(err, engine.ErrCorrupt) {

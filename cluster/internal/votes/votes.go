@@ -1,6 +1,6 @@
 // Package votes stores raft's term, and the vote that this node has cast in it.
 //
-//	s, err := votes.Open(path, watch, onFatal)   // a BoltDB file
+//	s, err := votes.Open(host, path, watch, onFatal)   // a BoltDB file
 //	r, err := raft.NewRaft(conf, machine, logs, s, snapshots, transport)
 package votes
 
@@ -78,12 +78,7 @@ type KeyValues interface {
 
 // Open opens or creates the file. If the term or the vote is damaged, the error is
 // engine.ErrCorrupt.
-func Open(path string, watch *saferaft.DiskWatch, onFatal func(error)) (*Store, error) {
-	return OpenOn(&host.Host{}, path, watch, onFatal)
-}
-
-// OpenOn is Open on the given computer.
-func OpenOn(on *host.Host, path string, watch *saferaft.DiskWatch, onFatal func(error)) (*Store, error) {
+func Open(on *host.Host, path string, watch *saferaft.DiskWatch, onFatal func(error)) (*Store, error) {
 	s, open := &Store{path: path, watch: watch, onFatal: onFatal}, on.OpenVotes
 	if open == nil {
 		open = openBolt

@@ -17,6 +17,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
+	"github.com/raftcask/raftcask/internal/sys/host"
 )
 
 func noWatch() *saferaft.DiskWatch {
@@ -25,7 +26,7 @@ func noWatch() *saferaft.DiskWatch {
 
 func testStable(t *testing.T, path string) *Store {
 	t.Helper()
-	s, err := Open(path, noWatch(), func(err error) { t.Errorf("fatal: %v", err) })
+	s, err := Open(&host.Host{}, path, noWatch(), func(err error) { t.Errorf("fatal: %v", err) })
 	must(t, err)
 	return s
 }
@@ -114,7 +115,7 @@ func TestStoreKeepsWhatRaftStores(t *testing.T) {
 	if term := s.Term(); term != 1<<40 {
 		t.Errorf("term is %d", term)
 	}
-	if _, err := Open(path, noWatch(), func(error) {}); err == nil {
+	if _, err := Open(&host.Host{}, path, noWatch(), func(error) {}); err == nil {
 		t.Error("two processes have the file")
 	}
 }
@@ -153,7 +154,7 @@ func TestDamagedTermOrVoteIsRefused(t *testing.T) {
 		if err := os.WriteFile(path, data, 0o600); err != nil || bytes.Equal(data, whole) {
 			t.Fatalf("%s: nothing is damaged: %v", what, err)
 		}
-		if _, err := Open(path, noWatch(), func(error) {}); !errors.Is(err, engine.ErrCorrupt) || !strings.Contains(err.Error(), path) {
+		if _, err := Open(&host.Host{}, path, noWatch(), func(error) {}); !errors.Is(err, engine.ErrCorrupt) || !strings.Contains(err.Error(), path) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}

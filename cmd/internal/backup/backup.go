@@ -220,7 +220,7 @@ func (j *job) addGeneration(cmd *cobra.Command, options client.Options) (err err
 // directory also puts the node of the last whole copy first, because the directory has its files.
 func (j *job) directory(cmd *cobra.Command, options *client.Options) *directory {
 	on := cli.ComputerOf(cmd.Context())
-	options.Addrs = withFirst(options.Addrs, engine.OriginOfBackupOn(on.Disk(), j.dest).Addr)
+	options.Addrs = withFirst(options.Addrs, engine.OriginOfBackup(on.Disk(), j.dest).Addr)
 	return &directory{on: on, dir: j.dest, keep: j.keep, follow: j.follow, say: sayTo(cmd)}
 }
 

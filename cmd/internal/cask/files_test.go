@@ -49,10 +49,10 @@ func TestNewVolumeCountsAsEmpty(t *testing.T) {
 	kept := plant(t, node, append(fixtures, "groups/0000/cask/lost+found/#12")...)
 	_, err := datadir.NodeID(node, "n1")
 	must(t, err)
-	if _, err := datadir.Restore(t.Context(), t.TempDir(), node, "n1"); err == nil {
+	if _, err := new(datadir.Computer).Restore(t.Context(), t.TempDir(), node, "n1"); err == nil {
 		t.Error("an empty directory was restored")
 	}
-	_, err = datadir.Restore(t.Context(), backup, node, "n1")
+	_, err = new(datadir.Computer).Restore(t.Context(), backup, node, "n1")
 	must(t, err)
 	kept()
 }
@@ -170,7 +170,7 @@ func TestRecoverCountsTheKeysThatClientsSee(t *testing.T) {
 	s := filledCask(t, store)
 	must(t, s.Put(command.UsersKey, []byte("{}")))
 	must(t, s.Close())
-	r, err := datadir.Restore(t.Context(), store, filepath.Join(t.TempDir(), "my node"), "n1")
+	r, err := new(datadir.Computer).Restore(t.Context(), store, filepath.Join(t.TempDir(), "my node"), "n1")
 	must(t, err)
 	if advice := backup.StartAdvice(r); r.Keys != 49 || !strings.Contains(advice, "my node' --join") {
 		t.Errorf("%d keys, and the advice %q", r.Keys, advice)

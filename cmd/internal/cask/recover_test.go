@@ -100,7 +100,7 @@ func clusterOfOne(t *testing.T) (dir string, voter *datadir.Recovery) {
 	must(t, err)
 	must(t, s.Put([]byte("k"), []byte("the value")))
 	must(t, s.Close())
-	if voter, err = datadir.Restore(t.Context(), backup, dir, "n1"); err != nil {
+	if voter, err = new(datadir.Computer).Restore(t.Context(), backup, dir, "n1"); err != nil {
 		t.Fatal(err)
 	}
 	return dir, voter

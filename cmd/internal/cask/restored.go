@@ -77,7 +77,7 @@ func markRestored(on *cli.Computer, dir string, members []string) (r marked, err
 		return r, err
 	}
 	disk := asOwner(on, dir)
-	lock, err := datadir.LockOn(disk, dir)
+	lock, err := datadir.Lock(disk, dir)
 	if err != nil {
 		return r, fmt.Errorf("only the directory of a stopped node can be marked: %w", err)
 	}

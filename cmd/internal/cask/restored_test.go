@@ -34,7 +34,7 @@ func TestMarkRestoredKeepsTheOwnerAndCanBeRepeated(t *testing.T) {
 			t.Errorf("%s belongs to %d, with %v", name, got, info.Mode())
 		}
 	}
-	found, err := datadir.Inspect(dir)
+	found, err := new(datadir.Computer).Inspect(dir)
 	must(t, err)
 	if !found.Quarantined {
 		t.Error("the node would vote")
@@ -43,7 +43,7 @@ func TestMarkRestoredKeepsTheOwnerAndCanBeRepeated(t *testing.T) {
 
 func TestMarkRestoredRefusesARunningNodeAndOtherDirectories(t *testing.T) {
 	dir, _ := clusterOfOne(t)
-	lock, err := datadir.Lock(dir)
+	lock, err := datadir.Lock(vfs.OS(), dir)
 	must(t, err)
 	run(t, 1, "mark-restored "+dir, "stopped node")
 	must(t, lock.Close())

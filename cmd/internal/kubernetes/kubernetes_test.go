@@ -19,6 +19,7 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
 )
 
 // world is an API server and a cluster. tests/kubernetes/kubelets has the real ones.
@@ -137,7 +138,7 @@ func TestStopNeverTakesTheClaimsAlong(t *testing.T) {
 
 func TestSetAsideKeepsTheOldDataAndSparesARunningNode(t *testing.T) {
 	t.Chdir(t.TempDir())
-	node, err := datadir.Lock("data")
+	node, err := datadir.Lock(vfs.OS(), "data")
 	if err = errors.Join(err, os.Mkdir("data/old", 0o700), os.MkdirAll("restored/new", 0o700)); err != nil {
 		t.Fatal(err)
 	}

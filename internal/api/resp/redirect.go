@@ -2,16 +2,9 @@ package resp
 
 import (
 	"bytes"
-	"context"
 
 	"github.com/raftcask/raftcask/internal/command"
-	"github.com/raftcask/raftcask/internal/dispatch"
 )
-
-// PlainAddr returns the address to which the client has connected, if it is Config.PlainAddr, and
-// otherwise "". A client of Config.PlainAddr must not be sent to other nodes, because they may
-// require TLS. The argument ctx is the context that Backend.Server gets.
-func PlainAddr(ctx context.Context) string { return dispatch.PlainAddr(ctx) }
 
 // capabilities answers CLIENT CAPA. As in Valkey, unknown capabilities are ignored. A client
 // that names REDIRECT is sent to the leader, which is a convention of Valkey too.

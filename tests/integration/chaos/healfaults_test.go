@@ -50,7 +50,7 @@ func rollBack(c *harness.Cluster, n *harness.Node) error {
 	if err := os.CopyFS(before, os.DirFS(n.Data)); err != nil {
 		return err
 	}
-	copied, err := datadir.Inspect(before)
+	copied, err := new(datadir.Computer).Inspect(before)
 	if err != nil {
 		return err
 	}
