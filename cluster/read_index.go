@@ -67,7 +67,7 @@ type readIndex struct {
 var errLags = errors.New("cluster: this node cannot answer reads itself now")
 
 // ReadHere returns a transaction on this node's data whose reads are linearizable, unless its
-// SawExpired returns true. The cluster must have feature level 1. After an error, the leader may
+// SawExpired returns true. The data must have reached the floor. After an error, the leader may
 // still be able to answer.
 func (n *Node) ReadHere(ctx context.Context) (*ReadTx, error) { return n.group.reads.here(ctx) }
 

@@ -22,8 +22,8 @@ const (
 	KindControl Kind = 'M' // calls: cluster administration; open to nodes that belong to no cluster yet
 	KindSecret  Kind = 'S' // calls: the change of the cluster's secret
 
-	KindSubscribers Kind = 'P' // calls: the counts of Pub/Sub's subscribers; needs feature level 2
-	KindClients     Kind = 'L' // calls: CLIENT LIST, KILL and UNBLOCK for another node's clients; needs feature level 3
+	KindSubscribers Kind = 'P' // calls: the counts of Pub/Sub's subscribers
+	KindClients     Kind = 'L' // calls: CLIENT LIST, KILL and UNBLOCK for another node's clients
 )
 
 var kinds = map[Kind]string{

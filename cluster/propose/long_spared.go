@@ -1,16 +1,15 @@
 package propose
 
 // The lease clock runs on beside a long command, so the leases of dead holders end on time. But a
-// renewal may be a part of that command, or have to wait for it: below feature level 3, or if the
-// command renews or ends the same lease. Such a lease is spared: it counts as renewed at the
-// command's end.
+// renewal may be a part of that command, or have to wait for it: the command may renew or end the
+// same lease. Such a lease is spared: it counts as renewed at the command's end.
 //
 // Only this leader knows these leases. Its ticks record that there are some, so the next leader
 // gives all holders time to come again (command.TickLeaseClock).
 //
 // Sparing does not help a holder whose library waits for the answer, so most renewals pass the
-// command instead (long_frozen.go). From feature level 3 on, a renewal writes its deadline into a
-// record of its own, which a command that only uses the lease does not write.
+// command instead (long_frozen.go). A renewal writes its deadline into a record of its own, which a
+// command that only uses the lease does not write.
 
 import (
 	"maps"
