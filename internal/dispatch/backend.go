@@ -8,21 +8,26 @@ import (
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/data/feed"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
 // Backend is all that the dispatcher needs of a node. Many clients call it at the same time.
 type Backend interface {
-	Basic
-	// Try is Exec that does not wait for a leader. If no leader has taken the first command, taken is
-	// false, and all commands get the refusal. If the leader is lost later, Try returns the replies
-	// so far. It extends the budget by the time with a long command. No command runs after one
-	// whose reply command.NeedsSteps.
+	Accounts
+	// Try runs commands of class Read, ReadAll and Write in the given order, and returns one reply
+	// for each. If the replies are long, it may run only the first commands, and is called again
+	// with the others after the replies were sent. It may keep the calls and their arguments,
+	// because nobody changes them. The replies must not change until they are written. The calls
+	// have passed command.Check.
+	//
+	// Try does not wait for a leader. If no leader has taken the first command, taken is false, and
+	// all commands get the refusal. If the leader is lost later, Try returns the replies so far. It
+	// extends the budget by the time with a long command. No command runs after one whose reply
+	// command.NeedsSteps.
 	Try(ctx context.Context, calls []command.Call, budget *wait.Budget) (replies []command.Reply, taken bool)
 	// Peek evaluates a read on this node's store, however old that is. It asks no other node.
 	Peek(call command.Call) command.Reply
-	// Feed returns the feed of the node's log. Only a backend from Adapt has none.
+	// Feed returns the feed of the node's log. Only a dispatchtest.Backend has none.
 	Feed() (f *feed.Feed, ok bool)
 	// NeedLevel returns why the cluster has not reached a feature level, or nil if it has. Without a
 	// leader it waits until ctx ends. For a command (downgrade.For), it raises the level if it can.
@@ -39,19 +44,8 @@ type Backend interface {
 	Level() int
 	// Removed reports whether the node was removed from its cluster, and so will never have a leader.
 	Removed() bool
-}
-
-// Basic is the part of Backend that package resp offers to other programs. It must never change.
-type Basic interface {
-	Accounts
-	// Exec runs commands of class Read, ReadAll and Write in the given order, and returns one reply
-	// for each. If the replies are long, Exec may run only the first commands. Exec is then
-	// called again with the other commands, after the replies were sent. Exec may keep the calls
-	// and their arguments, because nobody changes them. The replies, and the values in them, must
-	// not change until they are written. The calls have passed command.Check.
-	Exec(ctx context.Context, calls []command.Call) []command.Reply
 	// ExecStale answers commands of the classes Read and ReadAll from this node's own data. If the
-	// data may be older than maxAge, it does what Exec does. A negative maxAge allows any age. If
+	// data may be older than maxAge, it reads as Try does. A negative maxAge allows any age. If
 	// known is true, the data is not older than age.
 	ExecStale(ctx context.Context, calls []command.Call, maxAge time.Duration) (replies []command.Reply, age time.Duration, known bool)
 	// Server runs one command of class Server.
@@ -76,28 +70,3 @@ type Accounts interface {
 	// check began.
 	Login(ctx context.Context, from net.Addr, user, password string) *acl.User
 }
-
-// Adapt makes a Backend of one that has neither a log nor a cluster. All commands on data work with
-// it, but those that wait have to poll. CHANGES, subscriptions and tracking get an error.
-func Adapt(b Basic) Backend { return adapted{b} }
-
-type adapted struct{ Basic }
-
-func (a adapted) Try(ctx context.Context, calls []command.Call, _ *wait.Budget) ([]command.Reply, bool) {
-	return a.Exec(ctx, untilSteps(calls)), true
-}
-
-func (a adapted) Peek(call command.Call) command.Reply {
-	replies, _, _ := a.ExecStale(context.Background(), []command.Call{call}, -1)
-	return replies[0]
-}
-
-func (a adapted) CompareUsers(ctx context.Context) bool { return a.UsersKnown(ctx) }
-
-func (a adapted) StoredUsers() *acl.Users { return a.Users() }
-
-func (adapted) Level() int                           { return keyspace.KnownLevel }
-func (adapted) Feed() (*feed.Feed, bool)             { return nil, false }
-func (adapted) NeedLevel(context.Context, int) error { return nil }
-func (adapted) LeaderTerm(context.Context) uint64    { return 1 }
-func (adapted) Removed() bool                        { return false }

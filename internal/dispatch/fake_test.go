@@ -13,6 +13,7 @@ import (
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/command/commandtest"
+	"github.com/raftcask/raftcask/internal/dispatch/dispatchtest"
 )
 
 // fake is a backend with its data in a map. ACL changes its users.
@@ -102,7 +103,9 @@ func (b *fake) change(line string) {
 
 func words(line string) [][]byte { return bytes.Fields([]byte(line)) }
 
-func newDispatcher(cfg Config, b Basic) *Dispatcher { return dispatcherOf(cfg, Adapt(b)) }
+func newDispatcher(cfg Config, b dispatchtest.Store) *Dispatcher {
+	return dispatcherOf(cfg, dispatchtest.Backend{Store: b})
+}
 
 func dispatcherOf(cfg Config, b Backend) *Dispatcher {
 	if cfg.Logger == nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/dispatch/dispatchtest"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
@@ -49,7 +50,7 @@ func TestWriteBeforeRangesIsNotAppliedAfterItsClientGaveUp(t *testing.T) {
 			<-ctx.Done()
 			return errors.New("no leader has answered")
 		}
-		c := connect(t, dispatcherOf(Config{}, leveled{Adapt(leaderless{newFake("")}), needLevel}))
+		c := connect(t, dispatcherOf(Config{}, leveled{dispatchtest.Backend{Store: leaderless{newFake("")}}, needLevel}))
 		var b Batch
 		begin := time.Now()
 		c.Add(&b, c.admit("INCR n"))

@@ -15,16 +15,6 @@ import (
 // stepKeys is how many keys one step deletes. Other writes wait for that, about 10 ms.
 const stepKeys = 2000
 
-// untilSteps returns the calls up to the first one that may take steps. Later ones must wait for it.
-func untilSteps(calls []command.Call) []command.Call {
-	for i := range calls {
-		if calls[i].MayTakeSteps() {
-			return calls[:i+1]
-		}
-	}
-	return calls
-}
-
 // finishInSteps runs the last call in steps if its reply asks for that, and replaces the reply.
 func (c *Client) finishInSteps(calls []command.Call, replies []command.Reply, checked *acl.Users, mode Mode) {
 	last := len(replies) - 1

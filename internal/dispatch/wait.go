@@ -20,7 +20,7 @@ var (
 // isGone reports whether an error reply is errGone. It is no failure: each idle worker stops that way.
 func isGone(r *command.Reply) bool { return r.Text() == errGone.Text() }
 
-// Feed returns the feed of the node's log, or nil if the backend is from Adapt.
+// Feed returns the feed of the node's log, or nil if the backend has none.
 func (d *Dispatcher) Feed() *feed.Feed {
 	f, _ := d.backend.Feed()
 	return f

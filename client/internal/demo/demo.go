@@ -16,13 +16,16 @@ import (
 	"github.com/raftcask/raftcask/internal/command/commandtest"
 	"github.com/raftcask/raftcask/internal/command/describe"
 	"github.com/raftcask/raftcask/internal/command/eval"
+	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/dispatch/dispatchtest"
 )
 
 // Start starts a server that lives as long as the process, and returns its address.
 func Start() string {
 	mem := commandtest.New()
 	mem.Scripts = eval.New(eval.Limits{Time: time.Minute})
-	srv, err := resp.Listen(resp.Config{Addr: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler)}, backend{mem})
+	srv, err := resp.Listen(resp.Config{Addr: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler)},
+		dispatch.New(dispatch.Config{Logger: slog.New(slog.DiscardHandler)}, dispatchtest.Backend{Store: backend{mem}}))
 	if err != nil {
 		panic(err) // examples have no testing.T
 	}

@@ -23,13 +23,15 @@ import (
 	"github.com/raftcask/raftcask/internal/command/commandtest"
 	"github.com/raftcask/raftcask/internal/command/describe"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/dispatch/dispatchtest"
 	"github.com/raftcask/raftcask/internal/rig"
 )
 
 // cluster is a server that speaks the Redis protocol and keeps its data in memory. A test can
 // replace its answers.
 type cluster struct {
-	resp.Backend // nil: the methods that the tests need are below
+	dispatchtest.Store // nil: the methods that the tests need are below
 	*commandtest.Memory
 	addr string
 	// spoil is called before the nth GET or SET. If it returns a reply, the client gets that
@@ -43,7 +45,8 @@ type cluster struct {
 func newCluster(t *testing.T) *cluster {
 	t.Helper()
 	c := &cluster{Memory: commandtest.New()}
-	srv, err := resp.Listen(resp.Config{Addr: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler)}, c)
+	srv, err := resp.Listen(resp.Config{Addr: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler)},
+		dispatch.New(dispatch.Config{Logger: slog.New(slog.DiscardHandler)}, dispatchtest.Backend{Store: c}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,6 +20,8 @@ import (
 	redis "github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/command/eval"
+	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/dispatch/dispatchtest"
 )
 
 // interruptingLeader carries out some writes. Then it interrupts the command, and takes no more.
@@ -47,7 +49,8 @@ func mergeUpTo(t *testing.T, writes int64, from, to *side, users *acl.Users) (en
 	defer cancel()
 	leader := &interruptingLeader{busyLeader: &busyLeader{data: to, users: users}, interrupt: cancel}
 	leader.left.Store(writes)
-	node, err := resp.Listen(resp.Config{Addr: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler)}, leader)
+	node, err := resp.Listen(resp.Config{Addr: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler)},
+		dispatch.New(dispatch.Config{Logger: slog.New(slog.DiscardHandler)}, dispatchtest.Backend{Store: leader}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,14 +15,16 @@ import (
 	redis "github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/command/describe"
+	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/dispatch/dispatchtest"
 )
 
 // busyLeader refuses every seventh command, and carries out those after it.
 type busyLeader struct {
-	resp.Backend // nil: the methods that the test needs are below
-	data         *side
-	users        *acl.Users
-	calls        atomic.Int64
+	dispatchtest.Store // nil: the methods that the test needs are below
+	data               *side
+	users              *acl.Users
+	calls              atomic.Int64
 }
 
 func (b *busyLeader) Exec(_ context.Context, calls []redis.Call) (replies []redis.Reply) {
@@ -52,7 +54,8 @@ func (*busyLeader) Server(_ context.Context, call redis.Call) redis.Reply {
 
 func TestImportGoesOnWhenABusyLeaderRefusesSomeWrites(t *testing.T) {
 	from, leader := newSide(), &busyLeader{data: newSide(), users: acl.New("")}
-	node, err := resp.Listen(resp.Config{Addr: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler)}, leader)
+	node, err := resp.Listen(resp.Config{Addr: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler)},
+		dispatch.New(dispatch.Config{Logger: slog.New(slog.DiscardHandler)}, dispatchtest.Backend{Store: leader}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/data/mvcc"
 	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/dispatch/dispatchtest"
 )
 
 // rig is a port without sockets and goroutines. A test takes each step of the tail and the streams
@@ -24,7 +25,7 @@ type rig struct {
 
 func newRig(t *testing.T) *rig {
 	log, history := slog.New(slog.DiscardHandler), &fakeHistory{revision: 1, keys: map[string]mvcc.KeyValue{}}
-	d := dispatch.New(dispatch.Config{Logger: log}, dispatch.Adapt(fakeUsers{users: acl.New("")}))
+	d := dispatch.New(dispatch.Config{Logger: log}, dispatchtest.Backend{Store: fakeUsers{users: acl.New("")}})
 	s := &Server{
 		cfg: Config{Dispatcher: d, History: history, Cluster: fakeCluster{}, MaxRequestBytes: DefaultMaxRequestBytes},
 		log: log, pool: newPool(), tail: newTail(history, log), ctx: t.Context(),
@@ -34,7 +35,7 @@ func newRig(t *testing.T) *rig {
 }
 
 type fakeUsers struct {
-	dispatch.Basic
+	dispatchtest.Store
 	users *acl.Users
 }
 

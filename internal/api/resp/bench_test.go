@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/dispatch/dispatchtest"
 )
 
 const pipelineDepth = 16
@@ -62,7 +63,7 @@ func BenchmarkSession(b *testing.B) {
 				b.Fatal(err)
 			}
 			defer null.Close()
-			srv := newServer(cfg, dispatch.New(cfg.forDispatcher(), dispatch.Adapt(backend)), nil)
+			srv := newServer(cfg, dispatch.New(cfg.forDispatcher(), dispatchtest.Backend{Store: backend}), nil)
 			c := newSession(srv, discardConn{farAway{}, null}, 1, redisPort)
 			input := pipelineOf(name)
 			b.ReportAllocs()

@@ -164,7 +164,7 @@ func TestClientThatWantsNoRepliesGetsNone(t *testing.T) {
 // CLIENT NO-EVICT ON are closed last.
 func TestClientThatAskedForItIsClosedLast(t *testing.T) {
 	const mib = 1 << 20
-	srv := start(t, Config{ClientMemory: 20 * mib}, newFake())
+	srv := startWith(t, Config{}, newFake(), withClientMemory(20*mib))
 	c := dial(t, srv)
 	c.ask("CLIENT NO-EVICT ON", "+OK\r\n")
 	text := strings.Repeat("x", 7*mib)

@@ -19,6 +19,7 @@ import (
 	"github.com/raftcask/raftcask/internal/command/commandtest"
 	"github.com/raftcask/raftcask/internal/command/describe"
 	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/dispatch/dispatchtest"
 	"github.com/raftcask/raftcask/internal/rig"
 )
 
@@ -126,7 +127,7 @@ func startWith(t testing.TB, cfg Config, b Backend, change func(*dispatch.Config
 	}
 	shared := cfg.forDispatcher()
 	change(&shared)
-	srv, err := ListenWith(cfg, dispatch.New(shared, dispatch.Adapt(b)))
+	srv, err := Listen(cfg, dispatch.New(shared, dispatchtest.Backend{Store: b}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -226,4 +227,15 @@ func encode(args ...string) string {
 		fmt.Fprintf(&b, "$%d\r\n%s\r\n", len(arg), arg)
 	}
 	return b.String()
+}
+
+// Backend is what the tests put behind a dispatcher.
+type Backend = dispatchtest.Store
+
+func (c Config) forDispatcher() dispatch.Config {
+	return dispatch.Config{MaxValueBytes: c.MaxValueBytes, Logger: c.Logger}
+}
+
+func withClientMemory(bytes int64) func(*dispatch.Config) {
+	return func(shared *dispatch.Config) { shared.ClientMemory = bytes }
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/dispatch/dispatchtest"
 )
 
 // withUsers is a backend whose users can be changed by ACL.
@@ -222,7 +223,7 @@ func TestUnauthenticatedClientMustLogInSoon(t *testing.T) {
 
 // TestPortTellsWhoIsOnThisMachine: without a password, only such clients get in.
 func TestPortTellsWhoIsOnThisMachine(t *testing.T) {
-	srv := start(t, Config{LocalOnly: true}, newWithUsers(""))
+	srv := startWith(t, Config{}, newWithUsers(""), func(shared *dispatch.Config) { shared.LocalOnly = true })
 	dial(t, srv).ask("PING", "+PONG\r\n")
 	remote := newSession(srv, farAway{}, 0, redisPort)
 	defer remote.client.Close()
@@ -341,7 +342,7 @@ func FuzzUnauthenticatedClient(f *testing.F) {
 	const password = "secret"
 	b := newWithUsers(password)
 	cfg := Config{Logger: slog.New(slog.DiscardHandler)}.withDefaults()
-	srv := newServer(cfg, dispatch.New(cfg.forDispatcher(), dispatch.Adapt(b)), nil)
+	srv := newServer(cfg, dispatch.New(cfg.forDispatcher(), dispatchtest.Backend{Store: b}), nil)
 	f.Fuzz(func(t *testing.T, input []byte) {
 		if bytes.Contains(input, []byte(password)) {
 			return

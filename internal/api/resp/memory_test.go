@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/sys/cpulimit"
 )
 
@@ -22,7 +23,7 @@ func TestClientThatHoldsMostIsClosed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var log logBuffer
-			srv := start(t, Config{ClientMemory: 20 * mib, Logger: slog.New(slog.NewTextHandler(&log, nil))}, newFake())
+			srv := startWith(t, Config{Logger: slog.New(slog.NewTextHandler(&log, nil))}, newFake(), withClientMemory(20*mib))
 			modest := dial(t, srv)
 			modest.ask("SET k "+strings.Repeat("v", mib), "+OK\r\n")
 			modest.send("*2\r\n$4\r\nECHO\r\n$1000000\r\n" + strings.Repeat("x", 999_999))
@@ -62,7 +63,7 @@ func TestAllThatAClientMakesTheServerKeepIsCounted(t *testing.T) {
 		"replies to UNSUBSCRIBE":   encode(append([]string{"UNSUBSCRIBE"}, keys...)...),
 	} {
 		t.Run(what, func(t *testing.T) {
-			srv := start(t, Config{ClientMemory: 2 * mib}, newWithUsers(""))
+			srv := startWith(t, Config{}, newWithUsers(""), withClientMemory(2*mib))
 			c := dial(t, srv)
 			go func() { _, _ = io.WriteString(c.conn, request) }() // both end when the connection is closed
 			go func() { _, _ = io.Copy(io.Discard, c.conn) }()
@@ -83,7 +84,7 @@ func TestAllThatAClientMakesTheServerKeepIsCounted(t *testing.T) {
 // makes room for a million. Many such clients wait for their CPU slots at once.
 func TestArgumentsThatWaitForACPUSlotAreCounted(t *testing.T) {
 	busy := cpulimit.New(1)
-	srv := start(t, Config{CPUSlots: busy, ClientMemory: 512 << 10}, newFake())
+	srv := startWith(t, Config{CPUSlots: busy}, newFake(), withClientMemory(512<<10))
 	slot := busy.Slot()
 	slot.Take()
 	defer slot.End()
@@ -94,7 +95,7 @@ func TestArgumentsThatWaitForACPUSlotAreCounted(t *testing.T) {
 
 // TestLinesThatWaitForAMonitorAreCounted: the monitor's session is busy, and renders none of them.
 func TestLinesThatWaitForAMonitorAreCounted(t *testing.T) {
-	srv := startHolding(t, Config{ClientMemory: 2 << 20}, newFake(), testTimeout)
+	srv := startWith(t, Config{}, newFake(), func(shared *dispatch.Config) { shared.ClientMemory, shared.HoldTime = 2<<20, testTimeout })
 	monitor, other := dial(t, srv), dial(t, srv)
 	monitor.send("CLIENT PAUSE 100000 WRITE\r\nSET k v\r\nMONITOR\r\n")
 	eventually(t, "it waits", func() bool {

@@ -1,8 +1,8 @@
 // Package resp is the port on which clients speak the Redis protocol, RESP2 and RESP3. Package
 // command defines the commands. A dispatcher (internal/dispatch) checks them, and passes them to
-// the Backend.
+// its backend.
 //
-//	srv, err := resp.Listen(resp.Config{Addr: ":7379"}, backend)
+//	srv, err := resp.Listen(resp.Config{Addr: ":7379"}, dispatcher)
 //	if err != nil { … }
 //	go func() { done <- srv.Serve() }()
 //	…
@@ -12,7 +12,7 @@
 //
 // Each connection has one goroutine, the session. In a loop, it reads, parses all complete commands
 // in the buffer, gives them to the dispatcher, renders the replies in order, and flushes. Data
-// commands reach Backend.Exec together, so that the backend can begin all of them before it waits
+// commands reach the backend together, so that the backend can begin all of them before it waits
 // for the first. The session itself answers PING, HELLO, CLIENT and the other commands about the
 // connection. Before a command about the node, such as INFO, the session runs the data commands
 // that precede it.
@@ -39,18 +39,9 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/internal/command"
-	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/sys/cpulimit"
 	"github.com/raftcask/raftcask/internal/sys/network"
 )
-
-// Backend answers what a session cannot answer by itself. Many sessions call it at the same time.
-// Besides the methods of Accounts it has Exec and ExecStale for commands on data, Server for
-// commands about the node, Role and LeaderElsewhere.
-type Backend = dispatch.Basic
-
-// Accounts knows the users and checks their passwords.
-type Accounts = dispatch.Accounts
 
 // Version is the version of Redis that clients are told. With 8, some clients would use commands
 // that do not exist here.
@@ -67,10 +58,8 @@ type Config struct {
 	// PlainAddr is a second address, without TLS: host:port, or unix:///PATH. Empty: there is none.
 	PlainAddr string
 
-	// LocalOnly rejects clients on other machines while the user "default" needs no password.
-	LocalOnly bool
-	// Certified: TLS accepts only clients with a valid certificate. LocalOnly does not apply to
-	// them.
+	// Certified: TLS accepts only clients with a valid certificate. dispatch.Config.LocalOnly does
+	// not apply to them.
 	Certified bool
 
 	// SingleRedis makes the port answer as a Redis without replicas and cluster support does: CLUSTER
@@ -97,11 +86,9 @@ type Config struct {
 	MaxCommandBytes int
 
 	// MaxPendingBytes limits the unread replies of a client. At the limit, the server runs no more
-	// commands of the client, and keeps its input within ClientMemory. Default 32 MiB.
+	// commands of the client, and keeps its input within dispatch.Config.ClientMemory. Default 32
+	// MiB.
 	MaxPendingBytes int
-	// ClientMemory is what all clients may hold together: incomplete commands, commands that wait,
-	// and unread replies. If they hold more, the client that holds most is closed. Default 256 MiB.
-	ClientMemory int64
 	// WriteTimeout is the time after which a client is disconnected if it reads none of its waiting
 	// replies. Default: a minute, but only if more than 8 MiB wait or ClientMemory is half taken.
 	WriteTimeout time.Duration
@@ -109,9 +96,6 @@ type Config struct {
 	DrainTimeout time.Duration
 
 	Logger *slog.Logger // default slog.Default()
-	// Audit gets a line for each change of the settings, the users or the cluster, and for each
-	// failed login. Default Logger.
-	Audit *slog.Logger
 }
 
 const (
@@ -134,10 +118,6 @@ func (c Config) withDefaults() Config {
 	c.MaxCommandBytes = max(c.MaxCommandBytes, c.MaxValueBytes+command.MaxKeyBytes+1<<10)
 	c.Logger = cmp.Or(c.Logger, slog.Default())
 	return c
-}
-
-func (c Config) forDispatcher() dispatch.Config {
-	return dispatch.Config{LocalOnly: c.LocalOnly, MaxValueBytes: c.MaxValueBytes, ClientMemory: c.ClientMemory, Logger: c.Logger, Audit: c.Audit}
 }
 
 // Stats has counters since Listen, for metrics and INFO.

@@ -72,13 +72,7 @@ var keepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Minute, Interval: 2
 var ErrPlainAddr = errors.New("listen for Redis clients without TLS")
 
 // Listen opens the port. Nothing is accepted before Serve.
-func Listen(cfg Config, b Backend) (*Server, error) {
-	return ListenWith(cfg, dispatch.New(cfg.withDefaults().forDispatcher(), dispatch.Adapt(b)))
-}
-
-// ListenWith is Listen for a node whose front ends share a dispatcher. The dispatcher has its own
-// values in place of LocalOnly, ClientMemory and Audit.
-func ListenWith(cfg Config, d *dispatch.Dispatcher) (*Server, error) {
+func Listen(cfg Config, d *dispatch.Dispatcher) (*Server, error) {
 	ownTimeout := cfg.WriteTimeout != 0
 	cfg = cfg.withDefaults()
 	lc := network.OrMachine(cfg.Network, keepAlive) // TCP_NODELAY is Go's default

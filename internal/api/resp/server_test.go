@@ -20,6 +20,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/dispatch/dispatchtest"
 )
 
 // TestHelloChangesAllOrNothing: other tests compare the replies of HELLO with Redis.
@@ -452,7 +453,7 @@ func TestAcceptGoesOnAfterPassingErrors(t *testing.T) {
 		broken := &brokenListener{Listener: ln, err: c.err}
 		broken.failures.Store(3)
 		cfg := Config{Logger: slog.New(slog.DiscardHandler)}.withDefaults()
-		srv := newServer(cfg, dispatch.New(cfg.forDispatcher(), dispatch.Adapt(newFake())), broken)
+		srv := newServer(cfg, dispatch.New(cfg.forDispatcher(), dispatchtest.Backend{Store: newFake()}), broken)
 		done := make(chan error, 1)
 		go func() { done <- srv.Serve() }()
 		if c.stop {
@@ -475,7 +476,7 @@ func TestAcceptGoesOnAfterPassingErrors(t *testing.T) {
 
 func TestListenSaysWhatFailed(t *testing.T) {
 	srv := start(t, Config{}, newFake())
-	if _, err := Listen(Config{Addr: srv.Addr().String()}, newFake()); err == nil || !strings.Contains(err.Error(), "listen for Redis clients") {
+	if _, err := Listen(Config{Addr: srv.Addr().String()}, srv.dispatcher); err == nil || !strings.Contains(err.Error(), "listen for Redis clients") {
 		t.Errorf("error %v", err)
 	}
 }

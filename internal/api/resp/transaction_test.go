@@ -10,6 +10,7 @@ import (
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/dispatch/dispatchtest"
 )
 
 // TestTransactionIsOneCall: what is sent between MULTI and EXEC reaches the backend whole or not at
@@ -121,7 +122,7 @@ func TestTransactionIsNotAppliedWithoutItsNewCommand(t *testing.T) {
 	fcall.Level = keyspace.KnownLevel
 	t.Cleanup(func() { fcall.Level = 0 })
 	cfg := Config{Addr: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler)}
-	srv, err := ListenWith(cfg, dispatch.New(cfg.forDispatcher(), levelUnknown{dispatch.Adapt(newFake())}))
+	srv, err := Listen(cfg, dispatch.New(cfg.forDispatcher(), levelUnknown{dispatchtest.Backend{Store: newFake()}}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/dispatch/dispatchtest"
 )
 
 // leaderless is a backend that has no leader until the test says so.
@@ -170,7 +171,7 @@ func TestStopDoesNotWaitForALeader(t *testing.T) {
 		<-ctx.Done()
 	}
 	cfg := Config{Addr: "127.0.0.1:0", DrainTimeout: time.Hour, Logger: slog.New(slog.DiscardHandler)}
-	srv, err := ListenWith(cfg, dispatch.New(cfg.forDispatcher(), cutOff{dispatch.Adapt(fake)}))
+	srv, err := Listen(cfg, dispatch.New(cfg.forDispatcher(), cutOff{dispatchtest.Backend{Store: fake}}))
 	if err != nil {
 		t.Fatal(err)
 	}

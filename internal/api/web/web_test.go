@@ -17,14 +17,15 @@ import (
 	"github.com/raftcask/raftcask/internal/api/web"
 	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/dispatch"
+	"github.com/raftcask/raftcask/internal/dispatch/dispatchtest"
 )
 
 // users is a backend that has only the user "default".
 type users struct {
-	dispatch.Basic // nil: the tests run no command on data
-	now            atomic.Pointer[acl.Users]
-	password       atomic.Value
-	logins         atomic.Int64
+	dispatchtest.Store // nil: the tests run no command on data
+	now                atomic.Pointer[acl.Users]
+	password           atomic.Value
+	logins             atomic.Int64
 }
 
 func (u *users) set(password string) {
@@ -48,7 +49,7 @@ func (u *users) Login(_ context.Context, _ net.Addr, name, password string) *acl
 func newRouter(cfg web.Config, password string) (*web.Router, *users, *dispatch.Dispatcher) {
 	u := new(users)
 	u.set(password)
-	cfg.Dispatcher = dispatch.New(dispatch.Config{Logger: slog.New(slog.DiscardHandler)}, dispatch.Adapt(u))
+	cfg.Dispatcher = dispatch.New(dispatch.Config{Logger: slog.New(slog.DiscardHandler)}, dispatchtest.Backend{Store: u})
 	cfg.Local = func(remote, _ string) bool { return strings.HasPrefix(remote, "127.") }
 	cfg.MaxConns, cfg.Names = 2, func() []string { return []string{"db.example"} }
 	rt := web.New(cfg)
