@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -79,9 +80,13 @@ func TestMajorityElectsALeaderThatAVoterCannotFind(t *testing.T) {
 		c := newTestCluster(t, nil)
 		nodes := c.three()
 		c.spread("k")
-		c.stopAll()
-		moved := c.mustStart(nodes[0].id, "", 3)
-		c.mustStart(nodes[1].id, nodes[1].peerAddr, 3)
+		old := c.leader()
+		followers := slices.DeleteFunc(nodes, func(n *testNode) bool { return n == old })
+		c.kill(followers[0]) // they stop first, or they would elect one of them, and have the longer log
+		c.kill(followers[1])
+		c.kill(old)
+		moved := c.mustStart(old.id, "", 3)
+		c.mustStart(followers[0].id, followers[0].peerAddr, 3)
 		if leader := c.leader(); leader != moved {
 			t.Errorf("%s leads, so it has found %s", leader.id, moved.id)
 		}
