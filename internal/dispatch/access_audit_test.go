@@ -1,9 +1,12 @@
 package dispatch
 
 import (
+	"context"
 	"log/slog"
 	"strings"
 	"testing"
+
+	"github.com/raftcask/raftcask/internal/command"
 )
 
 func TestWhoAdministersIsInTheLog(t *testing.T) {
@@ -39,4 +42,28 @@ func TestFailedLoginsDoNotFillTheLog(t *testing.T) {
 			t.Errorf("want %d failed logins and the FLUSHALL, got\n%s", want, got)
 		}
 	}
+}
+
+// electing refuses its first commands about the node, as a node without a leader does.
+type electing struct {
+	*fakeCluster
+	refusals int
+}
+
+func (e *electing) Server(context.Context, command.Call) command.Reply {
+	if e.refusals--; e.refusals >= 0 {
+		return command.NoLeader()
+	}
+	return command.Simple("OK")
+}
+
+func TestHeldChangeOfAUserIsOneLineInTheAuditLog(t *testing.T) {
+	withCluster(t, func(t *testing.T, f *fakeCluster, _ *Dispatcher) {
+		var log strings.Builder
+		cfg := Config{LeaderWait: testWait, Audit: slog.New(slog.NewTextHandler(&log, nil))}
+		connect(t, dispatcherOf(cfg, &electing{f, 5})).ask("ACL DELUSER bob", "OK")
+		if lines := strings.Count(log.String(), "event=administration"); lines != 1 {
+			t.Errorf("the audit log has %d lines, want 1", lines)
+		}
+	})
 }

@@ -28,9 +28,14 @@ func (c *Client) Answer(r Request) (reply command.Reply) {
 		return *refused
 	}
 	calls, begin, slept := []command.Call{r.call}, time.Now(), c.slept
+	logged := false
 	attempt := func() []command.Reply {
-		if refused := c.auditNow(r); refused != nil {
+		if refused := c.checkAudited(r); refused != nil {
 			return []command.Reply{*refused}
+		}
+		if !logged {
+			c.audit(spec, r.call.Args)
+			logged = true
 		}
 		return c.submit(calls, func() []command.Reply { return []command.Reply{c.answer(r)} })
 	}
@@ -56,8 +61,8 @@ func held(spec *command.Spec) bool {
 	return spec.Is(command.Audited) && (strings.HasPrefix(spec.Name, "acl|") || strings.HasPrefix(spec.Name, "config|"))
 }
 
-// auditNow logs a command that needs it, or returns the reply if it must not run.
-func (c *Client) auditNow(r Request) *command.Reply {
+// checkAudited returns the reply if a command for the audit log must not run now.
+func (c *Client) checkAudited(r Request) *command.Reply {
 	spec := r.call.Spec
 	if !spec.Is(command.Audited) {
 		return nil
@@ -73,7 +78,6 @@ func (c *Client) auditNow(r Request) *command.Reply {
 	if !c.keepsWrite() {
 		return &errGone
 	}
-	c.audit(spec, r.call.Args)
 	return nil
 }
 
