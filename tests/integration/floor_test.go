@@ -134,7 +134,7 @@ func TestOldDataTakesWritesOnceAMissingMemberIsRemoved(t *testing.T) {
 			}
 		}
 	}
-	awaitStatus(t, left[0], "n3 does not answer")
+	awaitStatus(t, left[0], "takes no writes until it has upgraded its data: n3 does not answer")
 	c.MustChange("remove", "n3", "--addr", left[0].Resp)
 	for _, n := range left {
 		awaitReply(t, n, "SET new v", "OK")

@@ -14,6 +14,8 @@ import (
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/refusal"
 )
 
 func newClusterStatus() *cobra.Command {
@@ -134,12 +136,18 @@ func (s statusResult) versions() string {
 		}
 	}
 	text := fmt.Sprintf("feature level %d, version %s", s.Level, strings.Join(versions, ", "))
-	if s.LevelWaits != "" {
+	isThisRelease := func(n cluster.Status) bool { return n.MaxLevel > keyspace.FloorLevel }
+	if s.LevelWaits != "" && s.Level < keyspace.FloorLevel && slices.ContainsFunc(s.Nodes, isThisRelease) {
+		text += "\n" + refusal.BelowFloor.Text(s.LevelWaits)
+	} else if s.LevelWaits != "" {
 		text += "\nthe next level waits: " + s.LevelWaits
 	}
 	if !s.DowngradeUntil.IsZero() {
 		text += "\nthe downgrade window is open until " + s.DowngradeUntil.Format("2006-01-02 15:04 MST") +
 			`, unless a command needs the next level, or you run "raftcask cluster finalize"`
+		if s.Level == keyspace.FloorLevel {
+			text += "; it leads only to release 0.12"
+		}
 	}
 	return text
 }

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
 
@@ -97,6 +98,9 @@ func TestFindings(t *testing.T) {
 		{"recovered", n2(func(n *node) { n.Recovered = "c2" }), []string{`action nodes [n2] "raftcask recover" has made cluster c2`}},
 		{"joining", n2(func(n *node) { n.Vote, n.Vitals.NoPassword = cluster.NotMember, true }), []string{"note nodes [n2] not a member"}},
 		{"elections", all(func(n *node) { n.Vitals.Recent.ElectionsWon = 2 }), []string{"action elections [] 6 new leaders"}},
+		{"old data waits for a member", and(all(func(n *node) { n.MaxLevel = keyspace.KnownLevel }), n2(func(n *node) { n.LevelWaits = "n4 does not answer" })), []string{
+			"action versions [] the cluster takes no writes until it has upgraded its data: n4 does not answer",
+		}},
 		{"an old member", and(n2(old), all(func(n *node) { n.Level = 0 })), []string{
 			"unknown nodes [n2] reports nothing", "action versions [] the nodes run different versions: v1 on n2; v2 on n1, n3",
 			"note versions [] the feature level is 0 of 1, so newer commands are refused: it is held back by n2",
