@@ -71,7 +71,7 @@ var sizeChanges = []change{
 		{"bitcask/internal/backup/backup.go", `file, 0, meta.Size); err != nil`, `file, 0, 0); err != nil`},
 	}},
 	// A power cut takes a new directory whose name was once synced in vain.
-	{"store-stays-after-a-failed-sync", "bitcask/engine TestNewDirectoryOutlivesAFailedSyncOfItsName", `after a power cut`, edits{
+	{"store-stays-after-a-failed-sync", "bitcask/engine TestNewDirectoryOutlivesAFailedSyncOfItsName", `after a power cut|there is no MANIFEST`, edits{
 		{"bitcask/engine/store.go", `vfs.MakeDir(s.fs, dir)`, `s.fs.MkdirAll(dir)`},
 	}},
 	// A backup does not notice that the cluster takes writes.
