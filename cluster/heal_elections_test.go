@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"bytes"
+	"context"
 	"slices"
 	"testing"
 	"time"
@@ -107,6 +109,7 @@ func oldCopyAmongNewVoters(t *testing.T) (c *testCluster, restored, late *testNo
 	t.Helper()
 	slow := ""
 	c = newTestCluster(t, func(cfg *Config) {
+		cfg.Peers = noWatermarks{cfg.Peers}
 		if cfg.NodeID == slow { // the other one asks for votes first
 			cfg.Timing.Heartbeat = callAwaited / 3
 		}
@@ -176,4 +179,17 @@ func TestRestartedNodeAwaitsASilentCandidateForTheWholeTime(t *testing.T) {
 			t.Errorf("it has voted after %v, want %v", waited, callAwaited)
 		}
 	})
+}
+
+// noWatermarks takes the watermarks out of all messages. They would reveal most rollbacks before
+// the election, but not one that is more recent than they are.
+type noWatermarks struct{ Peers }
+
+func (p noWatermarks) Call(ctx context.Context, addr string, ch Channel, data []byte) ([]byte, error) {
+	if ch == Confirm {
+		return p.Peers.Call(ctx, addr, ch, data)
+	}
+	hide := func(message []byte) []byte { return bytes.ReplaceAll(message, []byte(`"marks":`), []byte(`"other":`)) }
+	answer, err := p.Peers.Call(ctx, addr, ch, hide(data))
+	return hide(answer), err
 }

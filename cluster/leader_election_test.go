@@ -1,6 +1,11 @@
 package cluster
 
 import (
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -8,6 +13,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/cluster/internal/gossip"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 // TestNewVotersCountInAnElection: a node missed its leader for a moment, and asked the others
@@ -17,7 +23,7 @@ import (
 func TestNewVotersCountInAnElection(t *testing.T) {
 	t.Parallel()
 	clustertest.InVirtualTime(t, func(t *testing.T) {
-		n := newTestCluster(t, nil).mustStart("n1", "", 9)
+		n := newTestCluster(t, meetPlayedVoters).mustStart("n1", "", 9)
 		others, setVoters := n.playVoters(t)
 		setVoters(n.ID(), "leader", "b")
 		rpc := <-others.Consumer() // the first request for a pre-vote
@@ -36,7 +42,7 @@ func TestNewVotersInASnapshotCountInAnElection(t *testing.T) {
 	}
 	t.Parallel()
 	clustertest.InVirtualTime(t, func(t *testing.T) {
-		c := newTestCluster(t, nil)
+		c := newTestCluster(t, meetPlayedVoters)
 		source := c.mustStart("n1", "", 1)
 		for range 3 {
 			c.write("k", "1")
@@ -170,7 +176,7 @@ func TestLeaderThatDiesDuringARemovalIsReplaced(t *testing.T) {
 func TestCandidateForgetsItsDeadLeader(t *testing.T) {
 	t.Parallel()
 	clustertest.InVirtualTime(t, func(t *testing.T) {
-		c, leader, candidate, _ := threeNodes(t, nil)
+		c, leader, candidate, _ := threeNodes(t, func(cfg *Config) { cfg.Peers = noAgreement{cfg.Peers} })
 		first := candidate.group.instance()
 		r := first.raft
 		hears := func(hears bool) {
@@ -197,4 +203,35 @@ func TestCandidateForgetsItsDeadLeader(t *testing.T) {
 		c.kill(leader)
 		c.write("k", "2")
 	})
+}
+
+// playedVoters answers in the name of the voters of playVoters. A candidate counts only the votes
+// of nodes that have told it their state.
+type playedVoters struct{ Peers }
+
+func meetPlayedVoters(cfg *Config) { cfg.Peers = playedVoters{cfg.Peers} }
+
+func (p playedVoters) Call(ctx context.Context, addr string, ch Channel, data []byte) ([]byte, error) {
+	id, _, _ := strings.Cut(addr, "@")
+	if opOf(data) == opState && slices.Contains([]string{"leader", "b", "c", "d"}, id) {
+		return json.Marshal(answerHead{OK: true, MaxLevel: keyspace.KnownLevel})
+	}
+	return p.Peers.Call(ctx, addr, ch, data)
+}
+
+// noAgreement keeps voters from agreeing on a candidate, so that raft's own election decides.
+type noAgreement struct{ Peers }
+
+func (p noAgreement) Call(ctx context.Context, addr string, ch Channel, data []byte) ([]byte, error) {
+	if opOf(data) == opLeaderLost {
+		return nil, errors.New("the message is lost")
+	}
+	return p.Peers.Call(ctx, addr, ch, data)
+}
+
+// opOf returns the operation of a control message, and nothing for other data.
+func opOf(data []byte) string {
+	var req envelope
+	_ = json.Unmarshal(data, &req)
+	return req.Op
 }

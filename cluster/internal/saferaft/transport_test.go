@@ -153,7 +153,10 @@ func TestDeposedLeaderSendsNoEntries(t *testing.T) {
 		select {
 		case <-receiver.Consumer():
 			t.Error("a request has arrived from a node that no longer leads in its term")
-		case _ = <-sender.sendAside(&raft.AppendEntriesRequest{RPCHeader: header, Term: followedTerm - 1, PrevLogEntry: 5, PrevLogTerm: 1}):
+		case err := <-sender.sendAside(&raft.AppendEntriesRequest{RPCHeader: header, Term: followedTerm - 1, PrevLogEntry: 5, PrevLogTerm: 1}):
+			if !errors.Is(err, raft.ErrNotLeader) {
+				t.Errorf("a node that no longer leads has tried to send a request: %v", err)
+			}
 		}
 	})
 }
