@@ -1,7 +1,11 @@
 package cluster
 
 import (
+	"bufio"
+	"context"
 	"errors"
+	"io"
+	"net"
 	"slices"
 	"sync"
 	"testing"
@@ -12,6 +16,7 @@ import (
 
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
 	"github.com/raftcask/raftcask/cluster/internal/saferaft"
+	"github.com/raftcask/raftcask/cluster/internal/saferaft/codec"
 )
 
 // TestDeposedLeaderStopsNoHealthyNode: a leader is deposed, and its entries are replaced by those
@@ -45,7 +50,12 @@ func TestDeposedLeaderStopsNoHealthyNode(t *testing.T) {
 		disks.fill(full.id) // it votes, and stores nothing
 		c.isolate(old, true)
 		_ = tryPut(old, "k", "2") // only the old leader has this entry
-		first := <-held
+		var first raft.RPC
+		select {
+		case first = <-held:
+		case <-time.After(time.Minute):
+			t.Fatal("the next leader sends the standby no entries")
+		}
 		deposed.group.instance().raft.Barrier(0) // one more entry, so that raft has a reason for another request
 
 		c.isolate(deposed, true)
@@ -79,7 +89,10 @@ func TestDeposedLeaderStopsNoHealthyNode(t *testing.T) {
 // holdEntry holds back the requests to a node that contain the entry with the given index. Requests
 // that end before this entry are lost. All other requests arrive.
 func (n *testNode) holdEntry(t *testing.T, to *testNode, index uint64) (deliver func(raft.RPC) (any, error), held chan raft.RPC) {
-	in, out := rawTransport(t), rawTransport(t)
+	entries := make(chan raft.RPC)
+	in := raft.NewNetworkTransport(entryLayer{clustertest.NewTCPLayer(t, "127.0.0.1:0"), t.Context(), entries}, 3, 10*time.Second, io.Discard)
+	t.Cleanup(func() { _ = in.Close() })
+	out := rawTransport(t)
 	n.conns.redirect(to.peerAddr, string(in.LocalAddr()))
 	held = make(chan raft.RPC, 10)
 	deliver = func(rpc raft.RPC) (any, error) {
@@ -88,23 +101,79 @@ func (n *testNode) holdEntry(t *testing.T, to *testNode, index uint64) (deliver 
 	}
 	go func() {
 		for {
+			var rpc raft.RPC
 			select {
 			case <-t.Context().Done():
 				return
-			case rpc := <-in.Consumer():
-				req := rpc.Command.(*raft.AppendEntriesRequest)
-				switch n := uint64(len(req.Entries)); {
-				case n == 0 || req.PrevLogEntry > to.group.store.LastIndex():
-					rpc.Respond(deliver(rpc))
-				case req.PrevLogEntry+n < index:
-					rpc.Respond(nil, errors.New("the request was lost"))
-				default:
-					held <- rpc
-				}
+			case rpc = <-in.Consumer():
+			case rpc = <-entries:
+			}
+			req := rpc.Command.(*raft.AppendEntriesRequest)
+			switch n := uint64(len(req.Entries)); {
+			case n == 0 || req.PrevLogEntry > to.group.store.LastIndex():
+				rpc.Respond(deliver(rpc))
+			case req.PrevLogEntry+n < index:
+				rpc.Respond(nil, errors.New("the request was lost"))
+			default:
+				held <- rpc
 			}
 		}
 	}()
 	return deliver, held
+}
+
+// entryLayer passes requests in the binary form to a channel, and leaves the others to raft's
+// transport.
+type entryLayer struct {
+	raft.StreamLayer
+	ctx     context.Context
+	entries chan<- raft.RPC
+}
+
+func (l entryLayer) Accept() (net.Conn, error) {
+	conn, err := l.StreamLayer.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return &entryConn{Conn: conn, layer: l, in: bufio.NewReader(conn)}, nil
+}
+
+type entryConn struct {
+	net.Conn
+	layer entryLayer
+	in    *bufio.Reader
+	begun bool
+}
+
+func (c *entryConn) Read(p []byte) (int, error) {
+	if !c.begun {
+		c.begun = true
+		if first, err := c.in.Peek(1); err == nil && first[0] == codec.Magic {
+			return 0, c.serve()
+		}
+	}
+	return c.in.Read(p)
+}
+
+func (c *entryConn) serve() error {
+	for {
+		req, err := codec.ReadRequest(c.in, codec.MaxEntryBytes)
+		if err != nil {
+			return err
+		}
+		answers := make(chan raft.RPCResponse, 1)
+		select {
+		case c.layer.entries <- raft.RPC{Command: req, RespChan: answers}:
+		case <-c.layer.ctx.Done():
+			return io.EOF
+		}
+		select {
+		case answer := <-answers:
+			_ = codec.WriteAnswer(bufio.NewWriter(c.Conn), answer) // the next read fails too
+		case <-c.layer.ctx.Done():
+			return io.EOF
+		}
+	}
 }
 
 // pauseApplying makes raft's state machines wait before they apply their next entries. It uses a
