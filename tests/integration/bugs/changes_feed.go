@@ -12,7 +12,7 @@ var feedChanges = []change{
 	}},
 	// A read of a collection sees some nodes before a write, and some after it.
 	{"collection-at-two-snapshots", "cluster/propose TestReadOfACollectionSeesOneSnapshot", `the read answered`, edits{
-		{"cluster/propose/tx_read.go", `tx.pin = tx.store.Pin()`, ``},
+		{"cluster/propose/tx_read.go", `tx.pin = tx.store.Pin()`, `return`},
 	}},
 	// A new leader ends leases that their holders could not renew during the election.
 	{"leases-end-with-an-election", "cluster/propose TestLeaseEndsInOneEntryAndNotRightAfterAnElection", `before its holder could renew it`, edits{
