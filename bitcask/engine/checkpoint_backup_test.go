@@ -411,9 +411,9 @@ func TestBackupIsNotReplacedByAnotherHistory(t *testing.T) {
 }
 
 // TestBackupIsNotReplacedByAStoreThatWasRolledBack: somebody made a new cluster from an old copy of
-// a node's directory. Before this was fixed, a backup of the new cluster replaced the newest backup
-// of the old cluster, and the writes since the copy were lost. The term does not always tell the
-// two clusters apart, because it can be the same in both.
+// a node's directory. A backup of the new cluster must not replace the newest backup of the old
+// one, which has the writes since the copy. The term does not always tell the two clusters apart,
+// because it can be the same in both.
 func TestBackupIsNotReplacedByAStoreThatWasRolledBack(t *testing.T) {
 	fs := simdisk.NewMem()
 	add := func(dir string, from, to, term uint64) error {
