@@ -3,6 +3,7 @@ package engine
 // After a failed sync, Linux skips the same pages or names in the next one.
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
 	"syscall"
@@ -39,8 +40,8 @@ func TestBackupAfterAFailedSyncOutlivesAPowerCut(t *testing.T) {
 		must(t, s.Put([]byte("old"), []byte("v")))
 		_, err := s.Backup(t.Context(), "backup")
 		must(t, err)
-		for i := range 3 {
-			must(t, s.Put(fmt.Append(nil, "new", i), []byte("v")))
+		for i := range 3 { // they begin new segments, whose copies the next backup takes over
+			must(t, s.Put(fmt.Append(nil, "new", i), bytes.Repeat([]byte("v"), 1500)))
 		}
 		left = n
 		if _, err = s.Backup(t.Context(), "backup"); failed == "" {
