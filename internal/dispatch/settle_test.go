@@ -55,3 +55,16 @@ func TestWaitWithOnceEndsOnTimeDuringAPause(t *testing.T) {
 		pop.gets("(nil)", 2*time.Second)
 	})
 }
+
+// Another copy of the command could still take a job, so a nil would be a guess.
+func TestWaitWithOnceGetsNoNilIfItsNumberCannotBeSettled(t *testing.T) {
+	withCluster(t, func(t *testing.T, f *fakeCluster, d *Dispatcher) {
+		f.refuse = func(call command.Call) *command.Reply {
+			if call.Spec == once {
+				return new(command.NoLeader())
+			}
+			return new(command.Nil()) // the fake keeps no receipts
+		}
+		connect(t, d).begin("ONCE s 1 BLPOP jobs 1").gets("(error) CLUSTERDOWN", time.Minute)
+	})
+}

@@ -15,7 +15,7 @@ var onceChanges = []change{
 		{"internal/command/call_once.go", `r.Cause() == refusal.Unblocked`, `false`},
 	}},
 	// A wait answers nil although no leader has settled its number.
-	{"nil-without-a-settlement", "internal/server TestWaitThatEndsWithoutALeaderGetsNoNilBeforeItsNumberIsSettled", `got nil, want closed`, edits{
+	{"nil-without-a-settlement", "internal/dispatch TestWaitWithOnceGetsNoNilIfItsNumberCannotBeSettled", `got \(nil\)`, edits{
 		{"internal/dispatch/run_once.go", `case isNil(&answer):`, `case isNil(&answer) || answer.IsErr():`},
 	}},
 	// A wait answers nil although another copy has taken a job for it.
