@@ -150,6 +150,13 @@ func TestDeposedLeaderSendsNoEntries(t *testing.T) {
 	t.Parallel()
 	clustertest.InVirtualTime(t, func(t *testing.T) {
 		sender, receiver := pair(t)
+		// The connection is open already, because a dial is followed by a check of its own.
+		sent := sender.sendAside(&raft.AppendEntriesRequest{RPCHeader: header, Term: followedTerm, PrevLogEntry: 4, PrevLogTerm: 1})
+		rpc := <-receiver.Consumer()
+		rpc.Respond(&raft.AppendEntriesResponse{Term: followedTerm, Success: true}, nil)
+		if err := <-sent; err != nil {
+			t.Fatal(err)
+		}
 		select {
 		case <-receiver.Consumer():
 			t.Error("a request has arrived from a node that no longer leads in its term")
