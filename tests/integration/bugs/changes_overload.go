@@ -84,7 +84,7 @@ var overloadChanges = []change{
 		{"transport/outbox.go", `kind != KindControl`, `true`},
 	}},
 	// A leader that serves nobody else tries another hand-over.
-	{"hand-over-is-repeated", "internal/server TestDistantLeaderWhoseHandOverHangsIsReplaced", `still in office`, edits{
+	{"hand-over-is-repeated", "cluster TestUnreachableLeaderStepsAsideAfterOneFailedHandOver", `still in office`, edits{
 		{"cluster/leader_progress.go", ` && verdict.Cause != leaderhealth.Unreachable`, ``},
 	}},
 	// The preferred zone takes over although a voter cannot reach it.
