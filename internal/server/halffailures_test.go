@@ -87,6 +87,7 @@ func TestBusyLeaderThatGetsNoLargePacketsIsReplaced(t *testing.T) {
 	withSecret(t, 3, func(r *rack) {
 		time.Sleep(3 * time.Second)
 		roles := r.roles()
+		writeFor(time.Second, 1, roles...) // opens the connections that writes need; no handshake ends later
 		for _, other := range roles[1:] {
 			r.net.DropLarge(other.ip, roles[0].ip)
 		}
