@@ -273,8 +273,10 @@ func (r *restorer) bringBackBatch(ctx context.Context, keys []*key) error {
 	var plain, existing []*key
 	for i := 0; i < len(keys) && err == nil; i++ {
 		k, live := keys[i], number(exists[i].Value) > 0
-		a := r.attributesOf(ctx, k)
+		a, unread := r.attributesOf(ctx, k)
 		switch k.flags = a.flags; {
+		case unread != nil:
+			err = r.conclude(k, problem("it is not known whether it has a lease or flags: "+unread.Error()))
 		case a.leased:
 			r.note(k, actionLeased, "it belongs to a lease, whose holder must set it again")
 		case exists[i].Err != nil && (r.DryRun || r.Merge):
@@ -366,12 +368,12 @@ func (r *restorer) finish(k *key, err error) error {
 }
 
 // attributesOf returns the attributes of a key in the backup.
-func (r *restorer) attributesOf(ctx context.Context, k *key) attributes {
+func (r *restorer) attributesOf(ctx context.Context, k *key) (attributes, error) {
 	if r.number != 0 {
-		return attributes{}
+		return attributes{}, nil
 	}
-	answer, _ := r.from.one(ctx, attributesCommand(k.name)...) // after an error, the key has none
-	return attributesIn(answer)
+	answer, err := r.from.one(ctx, attributesCommand(k.name)...)
+	return attributesIn(answer), err
 }
 
 // removeDrafts deletes the temporary keys that interrupted restores have left of a key. Their names

@@ -45,6 +45,15 @@ func (l *interruptingLeader) Exec(_ context.Context, calls []redis.Call) (replie
 
 // mergeUpTo runs "restore --merge", and reports whether it has needed no more than so many writes.
 func mergeUpTo(t *testing.T, writes int64, from, to *side, users *acl.Users) (ended bool) {
+	ended, err := tryMerge(t, writes, from.do, to, users)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return ended
+}
+
+// tryMerge is mergeUpTo for a backup that may fail. The error has all that the command has said.
+func tryMerge(t *testing.T, writes int64, from func(args ...any) client.Result, to *side, users *acl.Users) (ended bool, _ error) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	leader := &interruptingLeader{busyLeader: &busyLeader{data: to, users: users}, interrupt: cancel}
@@ -65,14 +74,14 @@ func mergeUpTo(t *testing.T, writes int64, from, to *side, users *acl.Users) (en
 		if args[0] == "MEMORY" && args[2] == "large" {
 			return client.Result{Value: int64(2 * maxDumpBytes)}
 		}
-		return from.do(args...)
+		return from(args...)
 	}
 	err = FromBackup(cmd, Selection{Ask: ask, AskThen: ask, Prefixes: []string{""}, Routes: []Route{{}}, Merge: true},
 		Target{Connection: &cli.Connection{Addrs: []string{node.Addr().String()}, Timeout: time.Minute}, Keep: true})
 	if err != nil && ctx.Err() == nil {
-		t.Fatal(err, said.String())
+		return true, fmt.Errorf("%w: %s", err, &said)
 	}
-	return ctx.Err() == nil
+	return ctx.Err() == nil, nil
 }
 
 // outline describes each key, with all that expires in it.
@@ -150,5 +159,23 @@ func TestRestoreKeepsKeysWhoseNamesResembleItsTemporaryOnes(t *testing.T) {
 	want := []string{"large", "large:raftcask-import:", "large:raftcask-import:live", "large:raftcask-import:restored"}
 	if got := slices.Sorted(maps.Keys(outline(to))); !slices.Equal(got, want) {
 		t.Errorf("the cluster has %q, want %q", got, want)
+	}
+}
+
+// Without its lease, the key of a lock would be held for ever.
+func TestRestoreLeavesOutAKeyWhoseLeaseOrFlagsAreUnreadable(t *testing.T) {
+	from, to := sideAfter(t, "SET lock holder", "SET plain v"), sideAfter(t)
+	damaged := func(args ...any) client.Result {
+		if args[0] == "CONSUL" && args[2] == "lock" {
+			return client.Result{Err: &client.ServerError{Text: "ERR segment 3 is corrupt"}}
+		}
+		return from.do(args...)
+	}
+	_, err := tryMerge(t, 1000, damaged, to, acl.New(""))
+	if err == nil || !strings.Contains(err.Error(), "segment 3 is corrupt") {
+		t.Errorf("the restore ends with %v, want the damage", err)
+	}
+	if got := texts(to.do("KEYS", "*").Value); !slices.Equal(got, []string{"plain"}) {
+		t.Errorf("the cluster has %q, want only plain", got)
 	}
 }
