@@ -128,7 +128,7 @@ func (p *pair) compareTimes(k *key, page []member, answers bothTimes) error {
 	if err != nil {
 		return err
 	}
-	if err := answers.here.Err; err != nil {
+	if err := answers.here.Err; err != nil && !lacksCommand(err) { // the target of an export is a Redis
 		return err
 	}
 	for i, m := range page {

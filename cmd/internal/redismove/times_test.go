@@ -94,3 +94,14 @@ func TestOwnReadsOfTimesAreNotBlamedOnPrograms(t *testing.T) {
 		t.Errorf("the programs are said to use %v", got)
 	}
 }
+
+func TestExportedHashIsEqualInARedisWhoseFieldsCannotExpire(t *testing.T) {
+	answers := bothTimes{
+		there: client.Result{Value: []any{int64(fieldLasts)}},
+		here:  client.Result{Err: &client.ServerError{Text: "ERR unknown command 'HPTTL'"}},
+	}
+	p := &pair{job: &job{}}
+	if err := p.compareTimes(&key{kind: "hash"}, []member{{"field", "value"}}, answers); err != nil {
+		t.Errorf("the hash differs: %v", err)
+	}
+}
