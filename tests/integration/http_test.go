@@ -69,7 +69,7 @@ func TestExportIsTheInverseOfImport(t *testing.T) {
 		raftcask export deep/odd --prefix odd/ 2>&1 || echo "exit $?"
 		find deep -type f | wc -l
 		raftcask export odd.json --prefix odd/ 2>&1 || echo "exit $?"
-		{ echo '[{"key":"first","value":""},'; printf '{"key":"big","value":"'; head -c 17000000 /dev/zero | base64 -w0; echo '"}]'; } > big.json
+		{ echo '[{"key":"first","flags":0,"value":""},'; printf '{"key":"big","flags":0,"value":"'; head -c 17000000 /dev/zero | base64 -w0; echo '"}]'; } > big.json
 		raftcask import big.json 2>&1 || echo "exit $?"`)
 	if o.Code != 0 {
 		t.Fatal(o)
