@@ -225,9 +225,12 @@ func (s containerSite) startFleet(t testing.TB, n int, checklist *harness.Checkl
 	for _, c := range all {
 		create := []string{"create", "--name", c.docker, "--label", fmt.Sprintf("%s=%d", dockerLabel, os.Getpid()), "--network", s.clients, "--ip", c.clientIP}
 		serve := []string{
-			"serve", "--id", c.id, "--bootstrap-expect", strconv.Itoa(n), "--join", strings.Join(gossips, ","),
+			"serve", "--id", c.id,
 			"--resp-advertise", c.RespAddr(), "--http-advertise", c.clientIP + containerHTTP,
 			"--peer-advertise", c.peerIP + ":9379", "--gossip-advertise", c.peerIP + ":10379",
+		}
+		if n > 1 { // a single node stands alone
+			serve = append(serve, "--bootstrap-expect", strconv.Itoa(n), "--join", strings.Join(gossips, ","))
 		}
 		docker(t, slices.Concat(create, accessOptions, limits, []string{s.image}, serve, accessFlags, flags)...)
 		t.Cleanup(func() { c.end() })
