@@ -174,7 +174,7 @@ func leasesAndLocks(t *testing.T, b *tab, n *harness.Node) {
 	b.open(n, "/leases")
 	b.sees("#leases", "svc/web/a", "default", "2 h", lease, "svc/leader", "patroni on db2")
 	b.sees("#locks tbody", "nightly", "process ")
-	b.holds("document.querySelector('#locks tbody .clip').textContent.startsWith('process ')")
+	b.holds("document.querySelector('#locks tbody span.clip').textContent.startsWith('process ')")
 	b.holds("document.querySelectorAll('#locks tbody tr').length === 1")
 	b.click("#leases a", "svc/web/a")
 	b.sees(".about", "with its lease", "default", "in 2 h", lease)
