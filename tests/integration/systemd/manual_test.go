@@ -11,7 +11,7 @@ import (
 // configure does steps 2 and 3 of the page on machine i, which counts from 1.
 func configure(m *machine, i int) {
 	m.t.Helper()
-	m.must("cd /shared; [ -e secret ] || " + block(m.t, "install.md", "raftcask secret > secret") + block(m.t, "install.md", "install -m 600 secret"))
+	m.must("cd /shared; [ -e secret ] || { " + block(m.t, "install.md", "raftcask secret > secret") + "}\n" + block(m.t, "install.md", "install -m 600 secret"))
 	own := strings.NewReplacer("id: n1", fmt.Sprintf("id: n%d", i), "addr: 10.0.0.1", fmt.Sprintf("addr: 10.0.0.%d", i))
 	m.set(own.Replace(block(m.t, "install.md", "id: n1")))
 	m.env = []string{fmt.Sprintf("export RAFTCASK_ADDR=10.0.0.%d RAFTCASK_PASSWORD_FILE=/etc/raftcask/password", i)}
