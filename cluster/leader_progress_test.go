@@ -7,7 +7,7 @@ import (
 	"github.com/raftcask/raftcask/cluster/internal/leaderhealth"
 )
 
-// A slow leader still serves, so it may try again. One that nobody can call serves nobody meanwhile.
+// A slow leader still serves, so it may try again. One that nobody can call does not.
 func TestUnreachableLeaderStepsAsideAfterOneFailedHandOver(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
