@@ -289,6 +289,7 @@ func TestOldCopyAndALateNodeDoNotOutvoteTheOneThatHasEverything(t *testing.T) {
 	clustertest.InVirtualTime(t, func(t *testing.T) {
 		var whole *testNode
 		c := newTestCluster(t, func(cfg *Config) {
+			cfg.Peers = noWatermarks{cfg.Peers}         // with them, the old copy may end in quarantine
 			if whole != nil && cfg.NodeID == whole.id { // the others ask for votes first
 				cfg.Timing.Heartbeat = callAwaited / 3
 			}
