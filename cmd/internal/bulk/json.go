@@ -4,6 +4,7 @@ package bulk
 // values; and the answer of etcd.
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/base64"
 	jsonv1 "encoding/json"
@@ -82,7 +83,7 @@ func (p *dumpParser) json() (err error) {
 // exportedMap matches the beginning of a map that export has written, whatever its keys are called.
 var exportedMap = regexp.MustCompile(`^\{\r?\n\t"`)
 
-// maxFields is more than any row has. An object with more fields is a map.
+// maxFields limits the fields of a row. A first object with more of them is a map.
 const maxFields = 256
 
 // objects tells the form by the fields of the first object.
@@ -233,6 +234,9 @@ func (r *row) fromAPI() bool {
 // follows such a row in a list. Only raftcask's own rows, whose values are text, have a revision, a
 // kind or a type.
 func (p *dumpParser) row(element []byte, listed bool) error {
+	if isWide(element) { // each unknown field would be kept in memory
+		return fmt.Errorf("an object has more than %d fields", maxFields)
+	}
 	var r row
 	if err := decodeFields(element, &r); err != nil {
 		return err
@@ -301,6 +305,15 @@ func (p *dumpParser) row(element []byte, listed bool) error {
 		p.notePlain(r.Key, value, listed)
 	}
 	return p.add(r.Key, value, flags, e)
+}
+
+func isWide(object []byte) bool {
+	if bytes.Count(object, []byte(":")) <= maxFields { // spares most rows a second pass
+		return false
+	}
+	ahead, fields := dumpParser{text: string(object), d: newDecoder(string(object))}, 0
+	_ = ahead.eachField(func(string) error { fields++; return ahead.d.SkipValue() }) // decodeFields reports errors
+	return fields > maxFields
 }
 
 // noteOthers notes the fields of a row that mean nothing, and refuses one that may be about expiry.

@@ -80,7 +80,7 @@ func TestAbsurdFilesTakeLittleMemory(t *testing.T) {
 		"key,value\n" + strings.Repeat(",\n", size/2) + "a":           "has no value",
 		"key\tvalue\n" + strings.Repeat("\"\"\t\n", size/4) + "a":     "has no value",
 		strings.Repeat("[", size):                                     "exceeded max depth",
-		`[{"key":"a",` + fields.String() + `"last":0}]`:               "has no value",
+		`[{"key":"a",` + fields.String() + `"last":0}]`:               "more than 256 fields",
 		`{"key":"a","value":{` + fields.String() + `"last":0}}` + "x": "the cluster's limit",
 	} {
 		data := []byte(text)
