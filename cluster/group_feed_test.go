@@ -15,6 +15,7 @@ import (
 func TestLeaderAnswersNoReadBeforeItShowsWhatAFollowerShows(t *testing.T) {
 	onRealClock(t) // commits wait for the lock of the walk
 	c, leader, follower, _ := threeNodes(t, func(cfg *Config) { cfg.ReadLease, cfg.Timing.Write = true, time.Minute })
+	c.awaitLevel() // the walk would hold up its entry, and the write behind it
 	c.write("k", "old")
 	g := leader.Group()
 	clustertest.While(t, "the keys are not in order", func() bool { return !g.Store().InOrder() })
