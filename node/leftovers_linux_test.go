@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/raftcask/raftcask/internal/rig"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 	"github.com/raftcask/raftcask/internal/sys/machine"
 )
 
@@ -71,8 +72,9 @@ func TestHundredStartsLeaveNothingBehind(t *testing.T) {
 		}
 	}
 	rig.Eventually(t, func() error {
-		now := measure() // each start takes some MiB of both kinds of memory
-		grown := now.heap > before.heap+1<<20 || now.offHeap > before.offHeap+64<<20
+		now := measure()
+		// The race detector's own memory is off the heap, and grows with each start.
+		grown := now.heap > before.heap+1<<20 || !vtime.HasRaceDetector() && now.offHeap > before.offHeap+4<<20
 		maps, err := os.ReadFile("/proc/self/maps")
 		must(t, err)
 		if now.goroutines <= goroutines && !grown && !strings.Contains(string(maps), cfg.Dir) {
