@@ -85,7 +85,7 @@ func TestAbsurdFilesTakeLittleMemory(t *testing.T) {
 	} {
 		data := []byte(text)
 		most := uint64(16 * size)
-		if strings.Contains(text, fields.String()) { // package json keeps each name, to find one that is repeated
+		if strings.Contains(text, `"value":{`) { // package json keeps each name, to find one that is repeated
 			most = 64 * size
 		}
 		var before, after runtime.MemStats
