@@ -269,7 +269,9 @@ func TestUpdatesShareASyncAndSeeWhatWaitsForIt(t *testing.T) {
 		return nil
 	})
 	ran.Wait()
+	s.updates.turn.Lock() // while a function runs, a scan would wait for the held sync
 	wantContents(t, s, map[string]string{"gone": "1"})
+	s.updates.turn.Unlock()
 	held.Unlock()
 	all.Wait()
 	wantContents(t, s, map[string]string{"n": "50"})
