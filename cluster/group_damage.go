@@ -29,7 +29,14 @@ func (w *watchedStore) Damaged(err error) (elsewhere bool) {
 }
 
 func (w *watchedStore) Read(key []byte, maxBytes int) ([]byte, engine.Item, error) {
-	value, item, err := w.Store.Read(key, maxBytes)
+	return w.watch(w.Store.Read(key, maxBytes))
+}
+
+func (w *watchedStore) ReadPart(key []byte, from, to int) ([]byte, engine.Item, error) {
+	return w.watch(w.Store.ReadPart(key, from, to))
+}
+
+func (w *watchedStore) watch(value []byte, item engine.Item, err error) ([]byte, engine.Item, error) {
 	if err != nil && errors.Is(err, engine.ErrCorrupt) {
 		w.group.damage.note(err)
 	}

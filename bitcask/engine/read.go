@@ -106,6 +106,19 @@ func (s *Store) ReadInto(key []byte, maxBytes int, buf []byte) ([]byte, Item, er
 	return s.visible.read(key, buf, maxBytes)
 }
 
+// ReadPart is Read for the bytes from … to-1 of a value, as far as they exist. It checks all that it
+// returns. Only the first such read of a long value needs the whole record for that.
+func (s *Store) ReadPart(key []byte, from, to int) ([]byte, Item, error) {
+	l := s.visible.readers.enter()
+	defer l.leave()
+	found, seg, err := s.visible.find(key, true)
+	if err != nil {
+		return nil, Item{}, err
+	}
+	part, err := s.visible.cache.Part(seg.Segment, found.Offset, found.Size, found.ExpireAt, key, from, to, nil)
+	return part, itemOf(seg, key, found), err
+}
+
 // read appends the value to buf. The caller has entered a lane (see readers).
 func (v *liveData) read(key, buf []byte, maxBytes int) ([]byte, Item, error) {
 	found, seg, err := v.find(key, true)

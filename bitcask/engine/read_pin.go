@@ -2,6 +2,7 @@ package engine
 
 import (
 	"fmt"
+	"math"
 
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
@@ -87,6 +88,15 @@ func (p *Pin) Lookup(key []byte) (Item, bool) {
 
 // Read is Store.Read at the moment of the pin.
 func (p *Pin) Read(key []byte, maxBytes int) ([]byte, Item, error) {
+	return p.read(key, maxBytes, 0, math.MaxInt)
+}
+
+// ReadPart is Store.ReadPart at the moment of the pin.
+func (p *Pin) ReadPart(key []byte, from, to int) ([]byte, Item, error) {
+	return p.read(key, math.MaxInt, from, to)
+}
+
+func (p *Pin) read(key []byte, maxBytes, from, to int) ([]byte, Item, error) {
 	s := p.store
 	l := s.visible.readers.enter() // keeps a segment open that a merge replaces meanwhile
 	defer l.leave()
@@ -103,7 +113,7 @@ func (p *Pin) Read(key []byte, maxBytes int) ([]byte, Item, error) {
 	if it.ValueLen > maxBytes {
 		return nil, it, ErrTooLarge
 	}
-	value, err := s.visible.cache.Value(place.segment.Segment, place.item.Offset, place.item.Size, place.item.ExpireAt, key, nil, p.Waiter)
+	value, err := s.visible.cache.Part(place.segment.Segment, place.item.Offset, place.item.Size, place.item.ExpireAt, key, from, to, p.Waiter)
 	if err != nil {
 		return nil, it, fmt.Errorf("bitcask: read at entry %d: %w", p.Index, err)
 	}

@@ -13,6 +13,7 @@ type Engine interface {
 	Lookup(key []byte) (engine.Item, bool)
 	Read(key []byte, maxBytes int) ([]byte, engine.Item, error)
 	ReadInto(key []byte, maxBytes int, buf []byte) ([]byte, engine.Item, error)
+	ReadPart(key []byte, from, to int) ([]byte, engine.Item, error)
 	Walk(from []byte, visit func(key []byte, it engine.Item) engine.Step) (*engine.ReadSnapshot, error)
 	ScanKeys(cursor uint64, count int, fn func(key []byte, it engine.Item)) (next uint64)
 	ExpiredKeys(now int64, limit int) ([][]byte, error)

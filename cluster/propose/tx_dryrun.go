@@ -210,6 +210,19 @@ func (r *dryRun) Read(key []byte, maxBytes int) ([]byte, engine.Item, error) {
 	return value, it, err
 }
 
+func (r *dryRun) ReadPart(key []byte, from, to int) ([]byte, engine.Item, error) {
+	_, _, err := r.Engine.ReadCached(key, -1)
+	if cached := errors.Is(err, engine.ErrTooLarge); !cached {
+		return r.ReadCached(key, -1) // it notes a miss
+	}
+	part, it, err := r.Engine.ReadPart(key, from, to)
+	r.room -= len(part)
+	if err != nil || r.room < 0 {
+		return nil, engine.Item{}, engine.ErrNotFound
+	}
+	return part, it, nil
+}
+
 // ReadCached returns ErrNotFound for all that cannot be read now.
 func (r *dryRun) ReadCached(key []byte, maxBytes int) ([]byte, engine.Item, error) {
 	value, it, err := r.Engine.ReadCached(key, maxBytes)

@@ -109,6 +109,11 @@ func (r *recorder) Get(key []byte) ([]byte, Meta, bool, error) {
 	return r.Tx.Get(key)
 }
 
+func (r *recorder) GetPart(key []byte, from, to int) ([]byte, Meta, bool, error) {
+	r.record(key)
+	return r.Tx.GetPart(key, from, to)
+}
+
 func (r *recorder) GetAll(keys [][]byte, maxBytes int) ([][]byte, error) {
 	r.record(keys...)
 	return r.Tx.GetAll(keys, maxBytes)

@@ -48,6 +48,15 @@ func fetchAny(tx Tx, key []byte) (value []byte, meta Meta, found bool) {
 	return value, meta, found
 }
 
+// fetchPart is fetchAny for the bytes from … to-1 of a record, as far as they exist. meta.ValueLen
+// has the length of the whole record. So a command can ask for the start of a record that may be
+// long, and has all of a short one.
+func fetchPart(tx Tx, key []byte, from, to int) (part []byte, meta Meta, found bool) {
+	part, meta, found, err := tx.GetPart(key, from, to)
+	must(err)
+	return part, meta, found
+}
+
 // integer is ParseInt, but ends the command if arg is not an integer.
 func integer(arg []byte) int64 {
 	n, ok := ParseInt(arg)

@@ -33,6 +33,9 @@ type Tx interface {
 	// Get returns a value that must not be modified. It may be passed to Put and used in a reply.
 	// Unless meta.Kind is 0, the value is the head of a tree.
 	Get(key []byte) (value []byte, meta Meta, ok bool, err error)
+	// GetPart is Get for the bytes from … to-1 of a value, as far as they exist. It reads about that
+	// much, however long the value is. Two parts belong together only within one read snapshot.
+	GetPart(key []byte, from, to int) (part []byte, meta Meta, ok bool, err error)
 	// Try runs a part of the command, such as one command of a transaction. If a write in fn fails,
 	// or if fn returns false, Try undoes all writes of fn.
 	Try(fn func() (keep bool))
@@ -129,6 +132,12 @@ func (Plain) Pop() *delivery.Pop { return nil }
 
 // ErrTooMuch is returned by Tx.GetAll if the values together are longer than maxBytes.
 var ErrTooMuch = errors.New("the values are too long together")
+
+// PartOf implements Tx.GetPart for a value that is in memory.
+func PartOf(value []byte, from, to int) []byte {
+	to = min(to, len(value))
+	return value[min(from, to):to:to]
+}
 
 // GetEach implements Tx.GetAll for a Tx whose data nobody else can change meanwhile.
 func GetEach(tx Tx, keys [][]byte, maxBytes int) ([][]byte, error) {

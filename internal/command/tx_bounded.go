@@ -98,6 +98,16 @@ func (b *Bounded) Get(key []byte) (value []byte, meta Meta, ok bool, err error) 
 	return value, meta, ok, err
 }
 
+// GetPart is part of Tx.
+func (b *Bounded) GetPart(key []byte, from, to int) (part []byte, meta Meta, ok bool, err error) {
+	part, meta, ok, err = b.Tx.GetPart(key, from, to)
+	b.noteError(err)
+	if ok && b.popped != nil && len(part) == meta.ValueLen {
+		b.popped.follow(key, part, meta.Kind)
+	}
+	return part, meta, ok, err
+}
+
 // GetAll is part of Tx.
 func (b *Bounded) GetAll(keys [][]byte, maxBytes int) (values [][]byte, err error) {
 	values, err = b.Tx.GetAll(keys, maxBytes)

@@ -68,6 +68,10 @@ func (d *database) Get(key []byte) ([]byte, Meta, bool, error) { return d.Tx.Get
 func (d *database) Count(keys [][]byte) (int, error)           { return d.Tx.Count(d.allStored(keys)) }
 func (d *database) Delete(key []byte) error                    { return d.Tx.Delete(d.stored(key)) }
 
+func (d *database) GetPart(key []byte, from, to int) ([]byte, Meta, bool, error) {
+	return d.Tx.GetPart(d.stored(key), from, to)
+}
+
 func (d *database) WrittenSince(key []byte, index uint64) bool {
 	return d.Tx.WrittenSince(d.stored(key), index)
 }

@@ -37,6 +37,13 @@ func (s strayless) Get(key []byte) ([]byte, Meta, bool, error) {
 	return s.Tx.Get(key)
 }
 
+func (s strayless) GetPart(key []byte, from, to int) ([]byte, Meta, bool, error) {
+	if s.isStray(key) {
+		return nil, Meta{}, false, nil
+	}
+	return s.Tx.GetPart(key, from, to)
+}
+
 // GetAll gets the keys of one database, or one record.
 func (s strayless) GetAll(keys [][]byte, maxBytes int) ([][]byte, error) {
 	if slices.ContainsFunc(keys, s.isStray) {

@@ -161,6 +161,11 @@ func (tx *fakeTx) Lookup(key []byte) (command.Meta, bool) {
 	return m, ok
 }
 
+func (tx *fakeTx) GetPart(key []byte, from, to int) ([]byte, command.Meta, bool, error) {
+	v, m, ok, err := tx.Get(key)
+	return command.PartOf(v, from, to), m, ok, err
+}
+
 func (tx *fakeTx) Get(key []byte) ([]byte, command.Meta, bool, error) {
 	if tx.g.expired[string(key)] {
 		tx.sawGone = true

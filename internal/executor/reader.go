@@ -3,6 +3,7 @@ package executor
 import (
 	"cmp"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/raftcask/raftcask/cluster"
@@ -114,18 +115,40 @@ func (r *reader) Get(key []byte) ([]byte, command.Meta, bool, error) {
 		r.slot.Take()
 		value, meta, ok, err = r.ReadTx.Get(key)
 	}
-	fits := r.claim.Took(len(value))
+	fits := r.took(value, meta)
 	if !fits {
 		return nil, command.Meta{}, false, headroom.ErrShort
 	}
-	if meta.Kind != keyspace.String {
+	return value, meta, ok, err
+}
+
+func (r *reader) GetPart(key []byte, from, to int) ([]byte, command.Meta, bool, error) {
+	if to-from > largeValue { // Get queues for the memory
+		value, meta, ok, err := r.Get(key)
+		return command.PartOf(value, from, to), meta, ok, err
+	}
+	part, meta, ok, err := r.ReadTx.GetPart(key, from, to)
+	fits := r.took(part, meta)
+	if !fits {
+		return nil, command.Meta{}, false, headroom.ErrShort
+	}
+	return part, meta, ok, err
+}
+
+// took counts bytes that the command has read. It returns false if the node has no memory for them.
+func (r *reader) took(value []byte, meta command.Meta) (fits bool) {
+	fits = r.claim.Took(len(value))
+	if !fits {
+		return false
+	}
+	if meta.Kind != keyspace.String || len(value) < meta.ValueLen {
 		r.bytes += len(value) + recordCost
 		if r.bytes > heavyBytes {
 			r.bytes = 0
 			r.slot.Take()
 		}
 	}
-	return value, meta, ok, err
+	return true
 }
 
 // recordCost is the time that it takes to find a record, expressed in bytes that could be read.
@@ -145,14 +168,18 @@ type rationed struct {
 }
 
 func (r *rationed) Get(key []byte) ([]byte, command.Meta, bool, error) {
+	return r.GetPart(key, 0, math.MaxInt)
+}
+
+func (r *rationed) GetPart(key []byte, from, to int) ([]byte, command.Meta, bool, error) {
 	if meta, _ := r.Lookup(key); meta.Kind != keyspace.String || r.bytes > 0 {
-		r.bytes += meta.ValueLen + recordCost
+		r.bytes += min(meta.ValueLen, to-from) + recordCost
 	}
 	r.exceeded = r.bytes > heavyBytes
 	if r.exceeded {
 		return nil, command.Meta{}, false, command.ErrTooMuch
 	}
-	return r.Tx.Get(key)
+	return r.Tx.GetPart(key, from, to)
 }
 
 func (r *reader) GetAll(keys [][]byte, maxBytes int) ([][]byte, error) {

@@ -30,6 +30,8 @@ type PageCache struct {
 	waiting   atomic.Int64
 	waits     atomic.Uint64
 	waited    atomic.Int64 // ns
+
+	sums blockSums // for Part
 }
 
 const (

@@ -126,6 +126,12 @@ func (m *Memory) Get(key []byte) ([]byte, command.Meta, bool, error) {
 	return it.value, command.Meta{Version: it.version, ExpireAt: it.expireAt, ValueLen: len(it.value), Kind: it.kind}, true, nil
 }
 
+// GetPart is part of command.Tx.
+func (m *Memory) GetPart(key []byte, from, to int) ([]byte, command.Meta, bool, error) {
+	value, meta, ok, err := m.Get(key)
+	return command.PartOf(value, from, to), meta, ok, err
+}
+
 // GetAll is part of command.Tx.
 func (m *Memory) GetAll(keys [][]byte, maxBytes int) ([][]byte, error) {
 	return command.GetEach(m, keys, maxBytes)
