@@ -179,15 +179,22 @@ var _ tree.Slotted = (*nodes)(nil)
 func (n *nodes) Slot() uint16 { return uint16(KeySlot(n.key)) }
 
 func (n *nodes) Read(key []byte) []byte {
-	if n.reads++; n.reads%256 == 0 { // a transaction or a script must not walk on after its time
-		if b := n.tx.Bounds(); b != nil {
-			if b.checkTime(); b.refusal != nil {
-				panic(*b.refusal)
-			}
-		}
-	}
+	n.countRead()
 	value, _, _ := fetchAny(n.tx, key)
 	return value
+}
+
+// countRead ends a transaction or a script that would walk on after its time.
+func (n *nodes) countRead() {
+	n.reads++
+	if n.reads%256 != 0 {
+		return
+	}
+	if b := n.tx.Bounds(); b != nil {
+		if b.checkTime(); b.refusal != nil {
+			panic(*b.refusal)
+		}
+	}
 }
 
 var _ tree.Paged = (*nodes)(nil)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/command/internal/members"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
 var unordered = differs("The order is unspecified, even in a small collection.")
@@ -177,38 +178,40 @@ func runHMGet(tx Tx, args [][]byte) Reply {
 }
 
 func runHStrlen(tx Tx, args [][]byte) Reply {
-	value, _ := getField(tx, args[1], args[2])
-	return Int(int64(len(value)))
+	h := openHash(tx, args[1], args[2])
+	return Int(int64(h.ValueLen(args[2])))
 }
 
 func runHGetAll(tx Tx, args [][]byte) Reply {
-	return listFields(tx, new(openHash(tx, args[1])), true, true).as(formMap)
+	return listValues(tx, new(openHash(tx, args[1])), true).as(formMap)
 }
 
-func runHKeys(tx Tx, args [][]byte) Reply {
-	return listFields(tx, new(openHash(tx, args[1])), true, false)
-}
+func runHKeys(tx Tx, args [][]byte) Reply { return listNames(tx, new(openHash(tx, args[1]))) }
 
-func runHVals(tx Tx, args [][]byte) Reply {
-	return listFields(tx, new(openHash(tx, args[1])), false, true)
-}
+func runHVals(tx Tx, args [][]byte) Reply { return listValues(tx, new(openHash(tx, args[1])), false) }
 
 // named is a hash or a set.
 type named interface {
 	Len() int
-	At(rank int) (name, value []byte)
-	All() iter.Seq2[[]byte, []byte]
+	NameAt(rank int) []byte
+	Names() iter.Seq[[]byte]
 }
 
-func listFields(tx Tx, h named, withNames, withValues bool) Reply {
+func listNames(tx Tx, h named) Reply {
+	l := newListing(tx)
+	for name := range h.Names() {
+		l.add(name)
+	}
+	return l.Reply()
+}
+
+func listValues(tx Tx, h *hash, withNames bool) Reply {
 	l := newListing(tx)
 	for name, value := range h.All() {
 		if withNames {
 			l.add(name)
 		}
-		if withValues {
-			l.add(value)
-		}
+		l.add(value)
 	}
 	return l.Reply()
 }
@@ -218,31 +221,40 @@ func runHRandField(tx Tx, args [][]byte) Reply {
 		return randomName(tx, new(openHash(tx, args[1])))
 	}
 	count, withValues := parsePicks(args[2:], "WITHVALUES")
-	reply := randomFields(tx, new(openHash(tx, args[1])), count, withValues)
+	h := new(openHash(tx, args[1]))
 	if withValues {
-		return reply.as(formPairs)
+		return randomFields(tx, h, count).as(formPairs)
 	}
-	return reply
+	return randomNames(tx, h, count)
 }
 
 func randomName(tx Tx, h named) Reply {
 	if h.Len() == 0 {
 		return Nil()
 	}
-	name, _ := h.At(randomRank(tx, h.Len()))
-	return Bulk(name)
+	return Bulk(h.NameAt(randomRank(tx, h.Len())))
 }
 
-func randomFields(tx Tx, h named, count int64, withValues bool) Reply {
+func randomNames(tx Tx, h named, count int64) Reply {
 	if count >= int64(h.Len()) {
-		return listFields(tx, h, true, withValues)
+		return listNames(tx, h)
+	}
+	l := newListing(tx)
+	for _, rank := range pick(tx, count, h.Len()) {
+		l.add(h.NameAt(rank))
+	}
+	return l.Reply()
+}
+
+func randomFields(tx Tx, h *hash, count int64) Reply {
+	if count >= int64(h.Len()) {
+		return listValues(tx, h, true)
 	}
 	l := newListing(tx)
 	for _, rank := range pick(tx, count, h.Len()) {
 		name, value := h.At(rank)
-		if l.add(name); withValues {
-			l.add(value)
-		}
+		l.add(name)
+		l.add(value)
 	}
 	return l.Reply()
 }
@@ -255,11 +267,11 @@ func runHScan(tx Tx, args [][]byte) Reply {
 		s.left += int64(min(h.Dead(), smallScan))
 	}
 	h.Expect(s.expected())
-	return s.reply(h.Scan(s.cursor, func(name, value []byte, dead bool) bool {
+	return s.reply(h.Scan(s.cursor, func(name []byte, item tree.Ref, dead bool) bool {
 		if dead {
 			s.left--
 		} else if s.examine(name) && !s.noValues {
-			s.found.add(value)
+			s.found.add(item.Value())
 		}
 		return s.more()
 	}))

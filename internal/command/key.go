@@ -308,11 +308,6 @@ func runMemoryUsage(tx Tx, args [][]byte) Reply {
 
 // nodeBytes estimates the space that the nodes of a collection take, from a few of its items.
 func nodeBytes(c *collection) int64 {
-	samples, sampled := int64(min(c.Len(), 16)), int64(0)
-	for i := range samples {
-		item := c.At(int(i * int64(c.Len()) / samples))
-		sampled += int64(len(item.Key) + len(item.Value) + 2)
-	}
-	items := sampled * int64(c.Len()) / samples
+	items := c.ItemBytes()
 	return items + min(items/768+1, int64(c.Len()))*recordOverhead // a leaf has about 768 bytes
 }

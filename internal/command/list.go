@@ -257,8 +257,8 @@ func runLTrim(tx Tx, args [][]byte) Reply {
 func (e listEnd) matches(c *collection, value []byte, limit int64) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		from, to := atEnd(limit, c.Len(), e == right)
-		for rank, item := range e.walk(c, from, to) {
-			if bytes.Equal(item.Value, value) && !yield(rank) {
+		for rank, item := range c.Refs(from, to, e == right) {
+			if item.Is(tree.Item{Value: value}) && !yield(rank) {
 				return
 			}
 		}

@@ -65,7 +65,7 @@ func runSPop(tx Tx, args [][]byte) Reply {
 			return Nil()
 		}
 		rank := randomRank(tx, c.Len())
-		member, _ := hashOf(c).At(rank)
+		member := hashOf(c).NameAt(rank)
 		c.Delete(rank, rank+1)
 		saveAs(tx, c, eventSet, "spop")
 		return Bulk(member)
@@ -78,12 +78,12 @@ func runSPop(tx Tx, args [][]byte) Reply {
 
 func popMembers(tx Tx, c *collection, count int64) (taken Reply) {
 	if count >= int64(c.Len()) {
-		taken = listFields(tx, hashOf(c), true, false)
+		taken = listNames(tx, hashOf(c))
 		c.Delete(0, c.Len())
 	} else {
 		l := newListing(tx)
 		for _, rank := range slices.Backward(pick(tx, count, c.Len())) {
-			member, _ := hashOf(c).At(rank)
+			member := hashOf(c).NameAt(rank)
 			l.add(member)
 			c.Delete(rank, rank+1)
 		}
@@ -105,7 +105,7 @@ func runSMIsMember(tx Tx, args [][]byte) Reply {
 }
 
 func runSMembers(tx Tx, args [][]byte) Reply {
-	return listFields(tx, openSet(tx, args[1]), true, false).as(formSet)
+	return listNames(tx, openSet(tx, args[1])).as(formSet)
 }
 
 func runSRandMember(tx Tx, args [][]byte) Reply {
@@ -114,7 +114,7 @@ func runSRandMember(tx Tx, args [][]byte) Reply {
 		return randomName(tx, openSet(tx, args[1]))
 	case 3:
 		count := negatable(args[2])
-		return randomFields(tx, openSet(tx, args[1]), count, false)
+		return randomNames(tx, openSet(tx, args[1]), count)
 	}
 	return errSyntax
 }

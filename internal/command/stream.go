@@ -163,8 +163,8 @@ func (s *stream) trim(o *xaddOptions) int64 {
 		n = o.limit
 	}
 	if o.roughly && n > 0 && n < s.length {
-		oldest, _ := s.firstEntry()
-		n -= n % int64(min(max(packBytes/len(oldest.fields), 1), packEntries))
+		oldest := s.items.RefAt(s.oldestRank())
+		n -= n % int64(min(max(packBytes/oldest.ValueLen(), 1), packEntries))
 	}
 	if n <= 0 {
 		return 0
@@ -225,12 +225,12 @@ func runXSetID(tx Tx, args [][]byte) Reply {
 		}
 	}
 	s := openStream(tx, args[1])
-	switch top, _ := s.lastEntry(); {
+	switch {
 	case !s.exists():
 		return errNoKey
 	case id.less(s.maxDeleted):
 		return Err("ERR The ID specified in XSETID is smaller than current max_deleted_entry_id")
-	case id.less(top.id):
+	case id.less(s.idAt(s.length - 1)):
 		return Err("ERR The ID specified in XSETID is smaller than the target stream top item")
 	case added >= 0 && added < s.length:
 		return Err("ERR The entries_added specified in XSETID is smaller than the target stream length")

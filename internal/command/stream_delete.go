@@ -139,7 +139,7 @@ func (d *entryDeletion) remove(id streamID) (answer int64) {
 
 // isNeeded reports whether an entry is pending in a group, or whether a group has yet to deliver it.
 func (d *entryDeletion) isNeeded(id streamID) bool {
-	_, exists := d.stream.entry(id)
+	exists := d.stream.hasEntry(id)
 	return slices.ContainsFunc(d.groups, func(g *group) bool {
 		_, isPending := g.pending(id)
 		undelivered := exists && g.last.less(id)
@@ -166,7 +166,7 @@ func (s *stream) releaseOldest(n int64) {
 			if !found {
 				break
 			}
-			if _, exists := s.entry(p.id); exists {
+			if s.hasEntry(p.id) {
 				g.release(p)
 			}
 			from, more = p.id.next()

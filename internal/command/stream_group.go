@@ -236,7 +236,7 @@ type claim struct {
 // try claims an entry if it has been pending for long enough. If the entry has been removed from
 // the stream, it stops being pending.
 func (c *claim) try(p pending, isPending bool) {
-	e, exists := c.group.stream.entry(p.id)
+	exists := c.group.stream.hasEntry(p.id)
 	switch {
 	case !exists && isPending:
 		c.group.release(p)
@@ -250,6 +250,7 @@ func (c *claim) try(p pending, isPending bool) {
 	if c.justID {
 		c.claimed = append(c.claimed, c.size.counted(p.id.reply()))
 	} else {
+		e, _ := c.group.stream.entry(p.id)
 		c.claimed, p.deliveries = append(c.claimed, c.size.entry(e)), oneMore(p.deliveries)
 	}
 	if c.deliveries >= 0 {

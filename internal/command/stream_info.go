@@ -81,7 +81,7 @@ func openDescribed(tx Tx, args [][]byte) *stream {
 
 func runXInfoGroups(tx Tx, args [][]byte) Reply {
 	s := openDescribed(tx, args)
-	first, _ := s.firstEntry()
+	first := s.idAt(0)
 	var size streamReplySize
 	return describeEach(s.groups(), math.MaxInt64, func(g *group) Reply {
 		return size.counted(Map(
@@ -90,7 +90,7 @@ func runXInfoGroups(tx Tx, args [][]byte) Reply {
 			BulkString("pending"), Int(g.countPending()),
 			BulkString("last-delivered-id"), g.last.reply(),
 			BulkString("entries-read"), g.entriesRead(),
-			BulkString("lag"), g.lag(first.id),
+			BulkString("lag"), g.lag(first),
 		))
 	})
 }
@@ -118,7 +118,7 @@ func runXInfoConsumers(tx Tx, args [][]byte) Reply {
 
 func runXInfoStream(tx Tx, args [][]byte) Reply {
 	s := openDescribed(tx, args)
-	first, _ := s.firstEntry()
+	first := s.idAt(0)
 	packs := (s.length + packEntries - 1) / packEntries
 	pairs := []Reply{
 		BulkString("length"), Int(s.length),
@@ -127,20 +127,20 @@ func runXInfoStream(tx Tx, args [][]byte) Reply {
 		BulkString("last-generated-id"), s.last.reply(),
 		BulkString("max-deleted-entry-id"), s.maxDeleted.reply(),
 		BulkString("entries-added"), Int(s.added),
-		BulkString("recorded-first-entry-id"), first.id.reply(),
+		BulkString("recorded-first-entry-id"), first.reply(),
 	}
 	var size streamReplySize
 	if len(args) == 3 {
 		oldest, newest := Nil(), Nil()
-		if last, found := s.lastEntry(); found {
-			oldest, newest = size.entry(first), size.entry(last)
+		if s.length > 0 {
+			oldest, newest = size.entry(s.entryAt(0)), size.entry(s.entryAt(s.length-1))
 		}
 		return Map(append(pairs, BulkString("groups"), Int(s.countGroups()), BulkString("first-entry"), oldest, BulkString("last-entry"), newest)...)
 	}
 	count := parseFullCount(args)
 	return Map(append(pairs,
 		BulkString("entries"), Array(size.entries(s.entriesAfter(streamID{}, count), count)...),
-		BulkString("groups"), describeEach(s.groups(), math.MaxInt64, func(g *group) Reply { return g.describe(first.id, count, &size) }),
+		BulkString("groups"), describeEach(s.groups(), math.MaxInt64, func(g *group) Reply { return g.describe(first, count, &size) }),
 	)...)
 }
 

@@ -139,8 +139,8 @@ func runXRead(tx Tx, args [][]byte) Reply {
 		case IsWord(r.ids[i], "$"):
 			continue
 		case IsWord(r.ids[i], "+"):
-			if e, ok := s.lastEntry(); ok {
-				found = append(found, Array(Bulk(key), Array(size.entry(e))))
+			if s.length > 0 {
+				found = append(found, Array(Bulk(key), Array(size.entry(s.entryAt(s.length-1)))))
 			}
 			continue
 		case IsWord(r.ids[i], ">"):
@@ -231,10 +231,10 @@ func (g *group) deliverNew(r *streamRead, size *streamReplySize) (entries []Repl
 		g.askedInVain(c)
 		return nil
 	}
-	first, _ := g.stream.firstEntry()
+	first := g.stream.idAt(0)
 	now := g.stream.tx.Now()
 	for _, id := range ids {
-		g.advance(id, first.id)
+		g.advance(id, first)
 		if !r.noAck {
 			old, _ := g.pending(id) // XGROUP SETID may have gone back
 			g.assign(old, c, now, 1)

@@ -23,6 +23,7 @@ import (
 	"slices"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
 const (
@@ -97,6 +98,7 @@ func (e streamEntry) reply() Reply {
 	return Array(e.id.reply(), fields.Reply())
 }
 
+// addEntry adds an entry whose id is higher than all others.
 func (s *stream) addEntry(id streamID, fields [][]byte) {
 	size := 0
 	for _, b := range fields {
@@ -106,7 +108,7 @@ func (s *stream) addEntry(id streamID, fields [][]byte) {
 	for _, b := range fields {
 		value.Add(b)
 	}
-	s.items.Put(id.under([]byte(entriesPrefix)), value.packed)
+	s.items.Append(tree.Item{Key: id.under([]byte(entriesPrefix)), Value: value.packed})
 	s.length, s.last, s.added = s.length+1, id, oneMore(s.added)
 }
 
@@ -115,19 +117,24 @@ func (s *stream) entry(id streamID) (streamEntry, bool) {
 	return streamEntry{id, fields}, found
 }
 
-func (s *stream) firstEntry() (streamEntry, bool) { return s.entryAt(s.oldestRank()) }
-func (s *stream) lastEntry() (streamEntry, bool)  { return s.entryAt(s.items.Len() - 1) }
-
-func (s *stream) entryAt(rank int) (streamEntry, bool) {
-	if s.length == 0 {
-		return streamEntry{}, false
-	}
-	item := s.items.At(rank)
-	return streamEntry{idAtEnd(item.Key), item.Value}, true
+func (s *stream) hasEntry(id streamID) bool {
+	_, found := s.items.Find(id.under([]byte(entriesPrefix)))
+	return found
 }
 
-// idAt returns the id of the entry that has n older ones.
-func (s *stream) idAt(n int64) streamID { return idAtEnd(s.items.At(s.oldestRank() + int(n)).Key) }
+// entryAt returns the entry that has n older ones.
+func (s *stream) entryAt(n int64) streamEntry {
+	item := s.items.At(s.oldestRank() + int(n))
+	return streamEntry{idAtEnd(item.Key), item.Value}
+}
+
+// idAt returns the id of the entry that has n older ones. An empty stream has only the id 0-0.
+func (s *stream) idAt(n int64) streamID {
+	if s.length == 0 {
+		return streamID{}
+	}
+	return idAtEnd(s.items.RefAt(s.oldestRank() + int(n)).Key())
+}
 
 func (s *stream) oldestRank() int { return s.items.Len() - int(s.length) }
 
@@ -162,7 +169,7 @@ func (s *stream) entriesAfter(id streamID, count int64) iter.Seq[streamEntry] {
 }
 
 func (s *stream) removeEntry(id streamID) bool {
-	_, found := s.items.Remove(id.under([]byte(entriesPrefix)))
+	found := s.items.Remove(id.under([]byte(entriesPrefix)))
 	if found {
 		if s.length--; s.maxDeleted.less(id) {
 			s.maxDeleted = id

@@ -93,13 +93,11 @@ func parseLexBound(arg []byte, upper bool) func(members.Sorted) int {
 	}
 	return func(z members.Sorted) int {
 		name, after := arg[1:], upper != (arg[0] == '(')
-		_, lowest := z.At(0)
-		if _, highest := z.At(z.Len() - 1); highest == lowest {
+		if lowest := z.ScoreAt(0); lowest == z.ScoreAt(z.Len()-1) {
 			return z.Rank(name, lowest, after)
 		}
 		return sort.Search(z.Len(), func(rank int) bool {
-			member, _ := z.At(rank)
-			order := bytes.Compare(member, name)
+			order := z.CompareAt(rank, name)
 			return order > 0 || order == 0 && !after
 		})
 	}

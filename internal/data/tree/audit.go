@@ -40,6 +40,7 @@ func (a *Audit) Add(key, value []byte, kind keyspace.Kind) error {
 		if t.HasNodes() != (kind&keyspace.HasNodes != 0) {
 			return fmt.Errorf("key %q: %w: its head does not fit its kind", key, ErrDamaged)
 		}
+		t.root.unpack()
 		a.claim(key, t.id, t.root, string(key))
 		return nil
 	}

@@ -61,6 +61,7 @@ func (t *Tree) bufferChange(key []byte, change int) bool {
 	if !t.Buffers || root.level == 0 || len(key) >= maxSeparatorBytes {
 		return false
 	}
+	root.unpack()
 	i := root.route(key)
 	c := &root.children[i]
 	switch {
@@ -80,7 +81,8 @@ func (t *Tree) bufferChange(key []byte, change int) bool {
 	return true
 }
 
-// route returns the child that has a key, which must be shorter than maxSeparatorBytes.
+// route returns the child of an unpacked node that has a key. It may be wrong for a key of
+// maxSeparatorBytes or more, because a separator may have been cut off.
 func (n *node) route(key []byte) int {
 	return sort.Search(len(n.children)-1, func(i int) bool { return bytes.Compare(key, n.children[i+1].separator) < 0 })
 }
@@ -111,6 +113,7 @@ func (c *child) storedCount() int {
 // take applies buffered changes to a node that was just decoded. It returns false if they do not
 // fit.
 func (n *node) take(changes []byte) bool {
+	n.unpack()
 	n.encoded, n.merged = nil, true
 	d := decoder{rest: changes}
 	for len(d.rest) > 0 {
@@ -188,7 +191,9 @@ func (c *child) appendBuffer(b []byte) []byte {
 	return b
 }
 
-func (d *decoder) buffer() (changes []byte, crowded bool) {
-	n := d.uvarint()
-	return d.take(n / 2), n%2 == 1
+// bufferAt reads what appendBuffer has written. Its length must have been checked.
+func bufferAt(b []byte, at int) (changes []byte, crowded bool) {
+	n, at := uvarintAt(b, at)
+	end := at + int(n/2)
+	return b[at:end:end], n%2 == 1
 }

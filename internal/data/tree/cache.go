@@ -96,15 +96,21 @@ func (c *Cache) Release() {
 // keep takes n and nodes below it, as far as room allows. It returns the room that is left.
 func (c *Cache) keep(n *node, room int) int {
 	room--
+	// Equal parents need not have equal children: the next Tree must read the child's record.
+	for _, below := range n.loaded {
+		if below != nil && room > 0 {
+			room = c.keep(below, room)
+		}
+	}
+	clear(n.loaded)
 	for i := range n.children {
 		if below := n.children[i].node; below != nil {
-			// Equal parents need not have equal children: the next Tree must read the child's record.
 			if n.children[i].node = nil; room > 0 {
 				room = c.keep(below, room)
 			}
 		}
 	}
-	if c.Brief || n.merged || len(n.items)+len(n.children) < minCachedEntries || len(n.encoded) > maxCachedBytes {
+	if c.Brief || n.merged || n.numItems()+n.numChildren() < minCachedEntries || len(n.encoded) > maxCachedBytes {
 		recycle(n)
 		return room
 	}
@@ -127,13 +133,14 @@ func spares(level uint8) *sync.Pool {
 
 // recycle keeps the memory of a node to which nothing refers any more. n may be nil.
 func recycle(n *node) {
-	if n == nil || cap(n.items)+cap(n.children) > maxSpareEntries {
+	if n == nil || max(cap(n.items), cap(n.children), cap(n.links), cap(n.starts)/4) > maxSpareEntries {
 		return
 	}
 	clear(n.items)
 	clear(n.children)
+	clear(n.loaded)
 	pool := spares(n.level)
-	*n = node{items: n.items[:0], children: n.children[:0]}
+	*n = node{items: n.items[:0], children: n.children[:0], starts: n.starts[:0], links: n.links[:0], loaded: n.loaded[:0]}
 	pool.Put(n)
 }
 

@@ -99,13 +99,13 @@ func TestQueueIsDecodedOnce(t *testing.T) {
 	var pushedTo *node
 	store.through(cache, func(t *Tree) bool {
 		t.Append(Item{Value: []byte("new")})
-		pushedTo, _ = t.seekRank(t.Len())
+		pushedTo = t.RefAt(t.Len() - 1).leaf
 		return true
 	})
 	// The root may have taken the slot of the leaf, but they cannot both be gone.
 	kept := slices.DeleteFunc(slices.Clone(cache.slots), func(n *node) bool { return n == nil })
 	tree := cache.Open(store, store.records["head"].value)
-	leaf, _ := tree.seekRank(tree.Len())
+	leaf := tree.RefAt(tree.Len() - 1).leaf
 	if !slices.Contains(kept, tree.root) || len(kept) == 2 && leaf != pushedTo {
 		t.Error("the next command has decoded the nodes again")
 	}

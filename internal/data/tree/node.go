@@ -5,7 +5,6 @@ package tree
 import (
 	"encoding/binary"
 	"fmt"
-	"math"
 	"math/bits"
 	"math/rand/v2"
 
@@ -28,6 +27,13 @@ type node struct {
 	// encoded has the entries as they were last read or saved. Until the node changes, all its keys,
 	// values and separators are parts of these bytes.
 	encoded []byte
+
+	// A packed node has these in place of items and children; see packed.go.
+	starts []uint32 // of the items in encoded
+	links  []link
+	loaded []*node // for each link; nil until it is read
+	// A long leaf has only this and its size; see long.go.
+	long *longItem
 }
 
 type child struct {
@@ -39,50 +45,67 @@ type child struct {
 	node      *node  // nil until it is read
 }
 
-func (n *node) count() int {
-	count := len(n.items)
-	for i := range n.children {
-		count += n.children[i].count
-	}
-	return count
-}
+// extent says how much of a long leaf a caller is sure to need.
+type extent bool
+
+const (
+	inParts extent = false
+	asWhole extent = true
+)
 
 // child returns child i of n, and keeps it in memory.
-func (t *Tree) child(n *node, i int) *node {
+func (t *Tree) child(n *node, i int, need extent) *node {
 	const entryBytes = 64 // about that of an Item or a child
-	c := &n.children[i]
-	if c.node == nil {
-		c.node = t.peek(n, i, t.cache)
-		t.kept += max(c.node.size, len(c.node.encoded)) + entryBytes*(len(c.node.items)+len(c.node.children))
+	if *n.below(i) == nil {
+		c := t.peek(n, i, need, t.cache)
+		*n.below(i) = c
+		if c.long == nil {
+			t.kept += max(c.size, len(c.encoded))
+		}
+		t.kept += nodeBytes + entryBytes*(c.numItems()+c.numChildren())
 	}
-	return c.node
+	return *n.below(i)
 }
+
+// nodeBytes is about the memory of a node without entries.
+const nodeBytes = 256
 
 // forget lets go of the unchanged nodes below n.
 func (n *node) forget() {
-	for i := range n.children {
-		if c := &n.children[i]; c.node != nil && c.node.dirty {
-			c.node.forget()
+	for i := range n.numChildren() {
+		if c := n.below(i); *c != nil && (*c).dirty {
+			(*c).forget()
 		} else {
-			c.node = nil
+			*c = nil
 		}
 	}
 }
 
-// peek returns child i of n. Salvage can leave a node missing or outdated, so peek compares it with
-// what its parent says. A caller that does not keep the node passes no cache.
-func (t *Tree) peek(n *node, i int, cache *Cache) *node {
-	c := &n.children[i]
+// peek returns child i of n. A caller that does not keep the node passes no cache.
+func (t *Tree) peek(n *node, i int, need extent, cache *Cache) *node {
+	c := n.entry(i)
 	if c.node != nil {
 		return c.node
 	}
-	record := t.store.Read(t.keyOf(c))
+	key := t.keyOf(&c)
+	if n.level == 1 && need == inParts {
+		if leaf := t.longLeaf(&c, key); leaf != nil {
+			return leaf
+		}
+	}
+	return t.read(key, n.level, &c, cache)
+}
+
+// read reads a child whose parent has the given level. Salvage can leave a node missing or
+// outdated, so read compares it with what its parent says.
+func (t *Tree) read(key []byte, level uint8, c *child, cache *Cache) *node {
+	record := t.store.Read(key)
 	t.largestRead = max(t.largestRead, len(record))
-	below, err := decodeChild(record, n.level, c, cache)
+	n, err := decodeChild(record, level, c, cache)
 	if err != nil {
 		t.store.Fail(err)
 	}
-	return below
+	return n
 }
 
 // Save writes the nodes that have changed, and returns the head. It reads nothing.
@@ -101,6 +124,7 @@ func (t *Tree) Save() (head []byte) {
 	case t.id == nil:
 		t.id = t.newID()
 	}
+	t.root.unpack()
 	t.saveChildren(t.root)
 	t.root.dirty, t.root.passed = false, false
 	head = make([]byte, 0, len(t.Extra)+idBytes+16+t.root.chooseForm())
@@ -201,6 +225,7 @@ func (n *node) innerSize() (size int) {
 
 func uvarintSize(x uint64) int { return (bits.Len64(x|1) + 6) / 7 }
 
+// decodeHead may leave the root packed.
 func (t *Tree) decodeHead(head []byte) error {
 	d := decoder{rest: head, cache: t.cache}
 	t.Extra = d.bytes()
@@ -214,7 +239,8 @@ func (t *Tree) decodeHead(head []byte) error {
 	return nil
 }
 
-// decodeChild decodes the record of a child whose parent has the given level.
+// decodeChild decodes the record of a child whose parent has the given level. The result may be
+// packed.
 func decodeChild(record []byte, level uint8, c *child, cache *Cache) (*node, error) {
 	if record == nil {
 		return nil, fmt.Errorf("%w: node %d is missing", ErrDamaged, c.number)
@@ -226,14 +252,20 @@ func decodeChild(record []byte, level uint8, c *child, cache *Cache) (*node, err
 		fits = n.take(c.changes)
 	}
 	if !fits || n.count() != c.count {
-		return nil, fmt.Errorf("%w: node %d does not fit its parent", ErrDamaged, c.number)
+		return nil, errMisfit(c.number)
 	}
 	return n, nil
 }
 
+func errMisfit(number uint64) error {
+	return fmt.Errorf("%w: node %d does not fit its parent", ErrDamaged, number)
+}
+
+// decodeNode returns an unpacked node. That of a malformed record is empty.
 func decodeNode(record []byte) (n *node, ok bool) {
 	d := decoder{rest: record}
 	n = d.entries(d.level())
+	n.unpack()
 	return n, !d.bad
 }
 
@@ -272,11 +304,6 @@ func (d *decoder) take(n uint64) []byte {
 }
 
 func (d *decoder) bytes() []byte {
-	if rest := d.rest; len(rest) > 0 && rest[0] < 0x80 && int(rest[0]) < len(rest) { // most fields are short
-		end := 1 + int(rest[0])
-		d.rest = rest[end:]
-		return rest[1:end:end]
-	}
 	return d.take(d.uvarint())
 }
 
@@ -287,65 +314,29 @@ func (d *decoder) level() uint8 {
 	return 0
 }
 
-// entries reads the rest as a node.
+// entries reads the rest as a node, which is packed unless the cache has it.
 func (d *decoder) entries(form uint8) *node {
 	if n := d.cache.take(form, d.rest); n != nil {
 		return n
 	}
-	if form == buffered { // a leaf has no buffered changes
-		d.fail()
-	}
 	level := form &^ buffered
 	n, spare := spares(level).Get().(*node)
 	if !spare {
-		n = d.newNode(form)
+		n = new(node)
 	}
 	n.level, n.form, n.encoded = level, form, d.rest
-	if level == 0 {
-		n.size = len(d.rest)
-		for len(d.rest) > 0 {
-			n.items = append(n.items, Item{d.bytes(), d.bytes()})
-		}
-		return n
+	var ok bool
+	switch {
+	case level > 0:
+		ok = n.indexChildren()
+	case form == 0: // a leaf has no buffered changes
+		ok = n.indexItems()
 	}
-	for room := uint64(math.MaxInt); len(d.rest) > 0; {
-		number, count := d.uvarint(), d.uvarint()
-		if number == 0 || count == 0 || count > room {
-			d.fail()
-			break
-		}
-		room -= count
-		c := child{number: number, count: int(count), separator: d.bytes()}
-		if form&buffered != 0 {
-			c.changes, c.crowded = d.buffer()
-		}
-		n.children = append(n.children, c)
-	}
-	if len(n.children) == 0 {
+	if !ok {
 		d.fail()
+		return new(node)
 	}
 	return n
-}
-
-// newNode returns an empty node with room for the entries in the rest, and for one more.
-func (d *decoder) newNode(form uint8) *node {
-	entries, level := 1, form&^buffered
-	for ahead := *d; len(ahead.rest) > 0; entries++ {
-		if level == 0 {
-			ahead.bytes()
-		} else {
-			ahead.uvarint()
-			ahead.uvarint()
-		}
-		ahead.bytes()
-		if form&buffered != 0 {
-			ahead.buffer()
-		}
-	}
-	if level == 0 {
-		return &node{items: make([]Item, 0, entries)}
-	}
-	return &node{children: make([]child, 0, entries)}
 }
 
 func (t *Tree) newID() []byte {

@@ -145,6 +145,7 @@ func (a *lookAhead) ranks(n *node, from, to int) {
 	if n == nil {
 		return
 	}
+	n.unpack()
 	for k := max(from, 0); k < min(to, len(n.items)) && a.visit != nil; k++ {
 		a.visit(n.items[a.index(k, len(n.items))])
 	}
@@ -167,8 +168,9 @@ func (a *lookAhead) index(k, n int) int {
 
 // seek fetches the path to a key.
 func (a *lookAhead) seek(key []byte) {
-	for at := a.tree.root; at != nil && len(at.children) > 0; {
-		at = a.child(at, at.childNear(key), false)
+	for at := a.tree.root; at != nil && at.level > 0; {
+		at.unpack()
+		at = a.child(at, at.route(key), false)
 	}
 }
 

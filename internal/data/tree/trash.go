@@ -13,6 +13,7 @@ func Discard(head []byte) (key, value []byte, ok bool) {
 	if t.decodeHead(head) != nil || !t.HasNodes() {
 		return nil, nil, false
 	}
+	t.root.unpack()
 	return trashKey(t.id, t.root), t.root.encode(), true
 }
 

@@ -103,6 +103,7 @@ type model struct {
 	*rand.Rand
 	keyed bool
 	small bool // items are short, so that a leaf has many
+	long  bool // many items are read in parts
 	items []Item
 	sent  [][]byte // the keys and values that the tree has got
 }
@@ -118,6 +119,9 @@ func (m *model) value() []byte {
 	if m.small {
 		size /= 8
 	}
+	if m.long && m.IntN(2) == 0 {
+		size = longLeafBytes + size%2
+	}
 	return bytes.Repeat([]byte{byte(m.Uint32())}, size)
 }
 
@@ -129,6 +133,9 @@ func (m *model) key() []byte {
 	common := []int{0, 0, maxSeparatorBytes - 2, maxSeparatorBytes, 200, 1200}[m.IntN(6)]
 	if m.small {
 		common /= 16
+	}
+	if m.long && m.IntN(3) == 0 {
+		common = []int{startBytes - 6, longLeafBytes}[m.IntN(2)]
 	}
 	return fmt.Append([]byte(strings.Repeat("5", common)), m.IntN(5000))
 }
@@ -143,14 +150,22 @@ func (m *model) step(t *Tree) {
 		if r, f := t.Rank(key); r != rank || f != found {
 			m.Fatalf("Rank = %d, %t, want %d, %t", r, f, rank, found)
 		}
-		if v, ok := t.Get(key); ok != found || ok && !bytes.Equal(v, m.items[rank].Value) {
-			m.Fatalf("Get has a wrong result at rank %d", rank)
+		if _, ok := t.Find(key); ok != found {
+			m.Fatalf("Find has a wrong result at rank %d", rank)
+		}
+		if m.IntN(2) == 0 { // otherwise a long leaf is changed without being read
+			if v, ok := t.Get(key); ok != found || ok && !bytes.Equal(v, m.items[rank].Value) {
+				m.Fatalf("Get has a wrong result at rank %d", rank)
+			}
 		}
 	}
 	switch {
+	case op < 400 && found:
+		t.Put(m.send(key), m.send(value))
+		m.items[rank].Value = value
 	case op < 750 && found:
-		if old, existed := t.Put(m.send(key), m.send(value)); !existed || !bytes.Equal(old, m.items[rank].Value) {
-			m.Fatal("Put did not return the old value")
+		if old, existed := t.Swap(m.send(key), m.send(value)); !existed || !bytes.Equal(old, m.items[rank].Value) {
+			m.Fatal("Swap did not return the old value")
 		}
 		m.items[rank].Value = value
 	case op < 750:
@@ -164,9 +179,12 @@ func (m *model) step(t *Tree) {
 	case op < 850:
 		t.Replace(rank, m.send(value))
 		m.items[rank].Value = value
+	case found && op < 920:
+		t.Remove(key)
+		m.items = slices.Delete(m.items, rank, rank+1)
 	case found:
-		if old, existed := t.Remove(key); !existed || !bytes.Equal(old, m.items[rank].Value) {
-			m.Fatal("Remove did not return the old value")
+		if old, existed := t.Take(key); !existed || !bytes.Equal(old, m.items[rank].Value) {
+			m.Fatal("Take did not return the old value")
 		}
 		m.items = slices.Delete(m.items, rank, rank+1)
 	default:
@@ -182,6 +200,9 @@ func (m *model) step(t *Tree) {
 func (m *model) compare(t *Tree, from, to int) {
 	if t.Len() != len(m.items) {
 		m.Fatalf("Len = %d, want %d", t.Len(), len(m.items))
+	}
+	for rank, ref := range t.Refs(from, min(to, from+30), m.IntN(2) == 0) {
+		m.compareRef(rank, ref)
 	}
 	next, end := max(from, 0), max(min(to, len(m.items)), from, 0)
 	for rank, it := range t.Ascend(from, to) {
@@ -261,9 +282,9 @@ func TestLookupsDoNotBringACollectionIntoMemory(t *testing.T) {
 	var held func(n *node) int
 	held = func(n *node) int {
 		sum := n.size
-		for _, c := range n.children {
-			if c.node != nil {
-				sum += held(c.node)
+		for i := range n.numChildren() {
+			if c := *n.below(i); c != nil {
+				sum += held(c)
 			}
 		}
 		return sum
@@ -379,6 +400,8 @@ func FuzzRecords(f *testing.F) {
 		store := anyNode{newMemory(), record}
 		_ = failure(func() { // any other panic fails the test
 			t := Open(store, head)
+			t.Rank([]byte("l"))
+			t.Descend(t.Len()-3, t.Len())(func(int, Item) bool { return true })
 			t.Put([]byte("k"), make([]byte, 700))
 			t.At(t.Len() - 1)
 			t.Delete(0, 1)

@@ -18,3 +18,23 @@ func TrashNodes(record []byte) (nodes int) {
 	}
 	return nodes
 }
+
+// A tree of up to exactItems is measured. A larger one is estimated from sampledLeaves.
+const (
+	exactItems    = 16
+	sampledLeaves = 6
+)
+
+// ItemBytes estimates the space that all items take. It reads a few leaves, and no long one.
+func (t *Tree) ItemBytes() int64 {
+	items := int64(t.count)
+	samples, sum := items, int64(0)
+	if items > exactItems {
+		samples = sampledLeaves
+	}
+	for i := range samples {
+		leaf := t.RefAt(int((2*i + 1) * items / (2 * samples))).leaf
+		sum += int64(leaf.size) * items / int64(leaf.numItems())
+	}
+	return sum / max(samples, 1)
+}

@@ -63,7 +63,7 @@ func (z Sorted) ReadAhead(from, to int) {
 		next = z.Len() + from
 	}
 	z.Tree.ReadAhead(tree.Taking{Count: to - from, Backward: from > 0, Twin: nameOfScored}, func() int {
-		z.At(from) // the look-ahead needs the present counts on this path
+		z.Tree.RefAt(z.Len() + from) // the look-ahead needs the present counts on this path
 		return next
 	})
 }

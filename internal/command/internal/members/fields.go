@@ -151,19 +151,37 @@ func (f *Fields) amongTimes(key []byte) bool {
 	return f.timed > 0 && bytes.HasPrefix(key, []byte(afterFields))
 }
 
-// Get returns the value of a field.
-func (f *Fields) Get(name []byte) (value []byte, ok bool) {
+// find returns the item of a live field.
+func (f *Fields) find(name []byte) (item tree.Ref, ok bool) {
 	key := hashed("", name)
 	if f.amongTimes(key) || f.isDead(name) {
+		return tree.Ref{}, false
+	}
+	return f.tree.Find(key)
+}
+
+// Get returns the value of a field.
+func (f *Fields) Get(name []byte) (value []byte, ok bool) {
+	item, ok := f.find(name)
+	if !ok {
 		return nil, false
 	}
-	return f.tree.Get(key)
+	return item.Value(), true
 }
 
 // Has reports whether a field exists.
 func (f *Fields) Has(name []byte) bool {
-	_, ok := f.Get(name)
+	_, ok := f.find(name)
 	return ok
+}
+
+// ValueLen returns the length of a field's value, or 0 if the field is missing.
+func (f *Fields) ValueLen(name []byte) int {
+	item, ok := f.find(name)
+	if !ok {
+		return 0
+	}
+	return item.ValueLen()
 }
 
 // Put sets the value of a field, and removes its time. It reports whether the field is new.
@@ -173,7 +191,7 @@ func (f *Fields) Put(name, value []byte) (added bool) {
 		f.store.Fail(ErrLastHash)
 	}
 	wasDead := f.dropTime(name)
-	_, existed := f.tree.Put(key, value)
+	existed := f.tree.Put(key, value)
 	return !existed || wasDead
 }
 
@@ -193,8 +211,7 @@ func (f *Fields) Remove(name []byte) bool {
 		return false
 	}
 	f.dropTime(name)
-	_, existed := f.tree.Remove(key)
-	return existed
+	return f.tree.Remove(key)
 }
 
 func (f *Fields) dropTime(name []byte) (wasDead bool) {
@@ -202,7 +219,7 @@ func (f *Fields) dropTime(name []byte) (wasDead bool) {
 		return false
 	}
 	named := hashed(timeByName, name)
-	old, had := f.tree.Remove(named)
+	old, had := f.tree.Take(named)
 	return had && f.unlist(parseTime(old), named[len(timeByName):])
 }
 
@@ -231,7 +248,7 @@ func (f *Fields) SetTime(name []byte, at int64) {
 	named := hashed(timeByName, name)
 	key := named[len(timeByName):]
 	ordered := timeKey(at, key)
-	if old, had := f.tree.Put(named, ordered[len(nameByTime):][:timeBytes:timeBytes]); had {
+	if old, had := f.tree.Swap(named, ordered[len(nameByTime):][:timeBytes:timeBytes]); had {
 		f.unlist(parseTime(old), key)
 	}
 	f.tree.Put(ordered, nil)
@@ -252,7 +269,7 @@ func (f *Fields) Purge(limit int) (used int) {
 	n, size := 0, 0
 	for ; n < min(limit, f.dead) && size < purgeBytes; n++ {
 		key := f.tree.At(f.firstTime() + n).Key[len(nameByTime)+timeBytes:]
-		value, _ := f.tree.Remove(key)
+		value, _ := f.tree.Take(key)
 		f.tree.Remove(append([]byte(timeByName), key...))
 		size += len(key) + len(value)
 	}
@@ -279,6 +296,15 @@ func (f *Fields) Close() {
 
 // At returns the field with a rank from 0 to Len()-1. The hash must not have been changed.
 func (f *Fields) At(rank int) (name, value []byte) {
+	item := f.tree.At(f.itemRank(rank))
+	return item.Key[hashBytes:], item.Value
+}
+
+// NameAt is At without the value.
+func (f *Fields) NameAt(rank int) []byte { return f.tree.RefAt(f.itemRank(rank)).Key()[hashBytes:] }
+
+// itemRank turns a rank among the live fields into one among all.
+func (f *Fields) itemRank(rank int) int {
 	if f.dead > 0 && f.deadRanks == nil {
 		for _, item := range f.tree.Ascend(f.firstTime(), f.firstTime()+f.dead) {
 			at, _ := f.tree.Rank(item.Key[len(nameByTime)+timeBytes:])
@@ -290,7 +316,7 @@ func (f *Fields) At(rank int) (name, value []byte) {
 		}
 	}
 	before, _ := slices.BinarySearch(f.deadRanks, rank+1)
-	return Hash{f.tree}.At(rank + before)
+	return rank + before
 }
 
 // All yields the fields with their values.
@@ -304,9 +330,21 @@ func (f *Fields) All() iter.Seq2[[]byte, []byte] {
 	}
 }
 
-// Scan is like Hash.Scan. It also visits dead fields, so that a call ends among many of them.
-func (f *Fields) Scan(cursor uint64, visit func(name, value []byte, dead bool) (more bool)) (next uint64) {
-	return scan(f.tree, "", f.items(), cursor, func(name, value []byte) bool { return visit(name, value, f.isDead(name)) })
+// Names is All without the values.
+func (f *Fields) Names() iter.Seq[[]byte] {
+	return func(yield func(name []byte) bool) {
+		for _, item := range f.tree.Refs(0, f.items(), false) {
+			if name := item.Key()[hashBytes:]; !f.isDead(name) && !yield(name) {
+				return
+			}
+		}
+	}
+}
+
+// Scan is like Hash.Scan, but visit takes the value from the item if it needs it. Scan also visits
+// dead fields, so that a call ends among many of them.
+func (f *Fields) Scan(cursor uint64, visit func(name []byte, item tree.Ref, dead bool) (more bool)) (next uint64) {
+	return scan(f.tree, "", f.items(), cursor, func(name []byte, item tree.Ref) bool { return visit(name, item, f.isDead(name)) })
 }
 
 // Fill puts fields into an empty hash; see Hash.Fill. It gets them by calling all once. Each time

@@ -20,7 +20,8 @@ import (
 	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
-// Hash is a hash or a set. Its names have ranks, in an order that means nothing.
+// Hash is a set, or a hash without times; Fields reads hashes. Its names have ranks, in an order
+// that means nothing.
 type Hash struct{ Tree *tree.Tree }
 
 const (
@@ -45,32 +46,20 @@ func appendHash(dst []byte, hash uint64) []byte {
 // Len counts the names.
 func (h Hash) Len() int { return h.Tree.Len() }
 
-// Get returns the value of a name.
-func (h Hash) Get(name []byte) (value []byte, ok bool) { return h.Tree.Get(hashed("", name)) }
-
 // Has reports whether the name exists.
 func (h Hash) Has(name []byte) bool {
-	_, ok := h.Get(name)
+	_, ok := h.Tree.Find(hashed("", name))
 	return ok
 }
 
 // Put sets the value of a name, and reports whether the name is new.
-func (h Hash) Put(name, value []byte) (added bool) {
-	_, existed := h.Tree.Put(hashed("", name), value)
-	return !existed
-}
+func (h Hash) Put(name, value []byte) (added bool) { return !h.Tree.Put(hashed("", name), value) }
 
 // Remove deletes a name, and reports whether it existed.
-func (h Hash) Remove(name []byte) bool {
-	_, existed := h.Tree.Remove(hashed("", name))
-	return existed
-}
+func (h Hash) Remove(name []byte) bool { return h.Tree.Remove(hashed("", name)) }
 
-// At returns the name with that rank, and its value.
-func (h Hash) At(rank int) (name, value []byte) {
-	item := h.Tree.At(rank)
-	return item.Key[hashBytes:], item.Value
-}
+// NameAt returns the name with that rank.
+func (h Hash) NameAt(rank int) []byte { return h.Name(h.Tree.At(rank)) }
 
 // Name returns the name in an item of the tree.
 func (Hash) Name(item tree.Item) []byte { return item.Key[hashBytes:] }
@@ -80,6 +69,17 @@ func (h Hash) All() iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
 		for _, item := range h.Tree.Ascend(0, h.Len()) {
 			if !yield(item.Key[hashBytes:], item.Value) {
+				return
+			}
+		}
+	}
+}
+
+// Names is All without the values.
+func (h Hash) Names() iter.Seq[[]byte] {
+	return func(yield func(name []byte) bool) {
+		for _, item := range h.Tree.Ascend(0, h.Len()) {
+			if !yield(h.Name(item)) {
 				return
 			}
 		}
@@ -101,26 +101,26 @@ func (h Hash) Fill(fields iter.Seq2[[]byte, []byte]) {
 // Scan visits names from a cursor on, until visit returns false. It returns the next cursor, or 0
 // at the end. A scan begins with 0.
 func (h Hash) Scan(cursor uint64, visit func(name, value []byte) (more bool)) (next uint64) {
-	return scan(h.Tree, "", h.Len(), cursor, visit)
+	return scan(h.Tree, "", h.Len(), cursor, func(name []byte, item tree.Ref) bool { return visit(name, item.Value()) })
 }
 
 // scan visits the items whose keys begin with the prefix and a hash. They end at the rank end. It
 // does not stop between two names with the same hash, because no cursor could name that place.
-func scan(t *tree.Tree, prefix string, end int, cursor uint64, visit func(name, value []byte) bool) uint64 {
+func scan(t *tree.Tree, prefix string, end int, cursor uint64, visit func(name []byte, item tree.Ref) bool) uint64 {
 	if cursor>>(8*hashBytes) != 0 {
 		return 0
 	}
 	from, _ := t.Rank(appendHash([]byte(prefix), cursor))
 	more := true
-	for _, item := range t.Ascend(from, end) {
+	for _, item := range t.Refs(from, end, false) {
 		var hash [8]byte
-		copy(hash[8-hashBytes:], item.Key[len(prefix):])
+		copy(hash[8-hashBytes:], item.KeyStart(len(prefix) + hashBytes)[len(prefix):])
 		next := binary.BigEndian.Uint64(hash[:])
 		if !more && next != cursor {
 			return next
 		}
 		cursor = next
-		more = visit(item.Key[len(prefix)+hashBytes:], item.Value) && more
+		more = visit(item.Key()[len(prefix)+hashBytes:], item) && more
 	}
 	return 0
 }

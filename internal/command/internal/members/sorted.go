@@ -1,6 +1,7 @@
 package members
 
 import (
+	"bytes"
 	"encoding/binary"
 	"iter"
 	"math"
@@ -67,7 +68,7 @@ func (z Sorted) Score(member []byte) (score float64, ok bool) {
 // Put adds a member, or changes its score.
 func (z Sorted) Put(member []byte, score float64) {
 	named, ordered := itemsOf(member, score)
-	if old, existed := z.Tree.Put(named.Key, named.Value); existed {
+	if old, existed := z.Tree.Swap(named.Key, named.Value); existed {
 		z.Tree.RemovePresent(scored(binary.BigEndian.Uint64(old), member))
 	}
 	z.Tree.PutMissing(ordered.Key)
@@ -104,7 +105,7 @@ func (z Sorted) Fill(all iter.Seq2[[]byte, float64]) {
 
 // Remove deletes a member, and reports whether it existed.
 func (z Sorted) Remove(member []byte) bool {
-	old, existed := z.Tree.Remove(hashed(byName, member))
+	old, existed := z.Tree.Take(hashed(byName, member))
 	if existed {
 		z.Tree.Remove(scored(binary.BigEndian.Uint64(old), member))
 	}
@@ -148,19 +149,19 @@ const (
 // namesOutside returns the members outside of a range, each with its hash and its score. It returns
 // false if writing them would cost more than looking up the members inside.
 func (z Sorted) namesOutside(from, to int) (names *Pile, few bool) {
-	const overhead = len(byName) + hashBytes + scoreBytes + 2
 	removed := to - from
 	if z.Len()-removed >= removed {
 		return nil, false
 	}
 	names, room := &Pile{}, min(removed*bytesPerRemoved, maxRewrittenBytes)
 	for _, part := range [][2]int{{0, from}, {to, z.Len()}} {
-		for _, item := range z.Tree.Ascend(z.Len()+part[0], z.Len()+part[1]) {
-			score, member := item.Key[len(byScore):][:scoreBytes], item.Key[len(byScore)+scoreBytes:]
-			room -= len(member) + overhead
+		for _, item := range z.Tree.Refs(z.Len()+part[0], z.Len()+part[1], false) {
+			room -= item.Size() + hashBytes // the size of its other item
 			if room < 0 {
 				return nil, false
 			}
+			key := item.Key()[len(byScore):]
+			score, member := key[:scoreBytes], key[scoreBytes:]
 			names.Add(Cursor(member), member, score)
 		}
 	}
@@ -183,6 +184,19 @@ func (z Sorted) keepOnly(from, to int, names *Pile) {
 
 // At returns the member with that rank, and its score.
 func (z Sorted) At(rank int) (member []byte, score float64) { return parse(z.Tree.At(z.Len() + rank)) }
+
+// ScoreAt is At without the member.
+func (z Sorted) ScoreAt(rank int) float64 {
+	key := z.Tree.RefAt(z.Len() + rank).KeyStart(len(byScore) + scoreBytes)
+	return scoreOf(key[len(byScore):])
+}
+
+// CompareAt is bytes.Compare for the member with a rank, and a name.
+func (z Sorted) CompareAt(rank int, name []byte) int {
+	const before = len(byScore) + scoreBytes
+	key := z.Tree.RefAt(z.Len() + rank).KeyStart(before + len(name) + 1)
+	return bytes.Compare(key[before:], name)
+}
 
 func parse(item tree.Item) (member []byte, score float64) {
 	return item.Key[len(byScore)+scoreBytes:], scoreOf(item.Key[len(byScore):])
@@ -225,5 +239,5 @@ func (z Sorted) Below(score float64, orEqual bool) int {
 
 // Scan is like Hash.Scan.
 func (z Sorted) Scan(cursor uint64, visit func(member []byte, score float64) (more bool)) (next uint64) {
-	return scan(z.Tree, byName, z.Len(), cursor, func(member, score []byte) bool { return visit(member, scoreOf(score)) })
+	return scan(z.Tree, byName, z.Len(), cursor, func(member []byte, item tree.Ref) bool { return visit(member, scoreOf(item.Value())) })
 }
