@@ -184,6 +184,23 @@ func (n *nodes) Read(key []byte) []byte {
 	return value
 }
 
+var _ tree.Partial = (*nodes)(nil)
+
+func (n *nodes) Size(key []byte) int {
+	n.countRead()
+	meta, _ := n.tx.Lookup(key)
+	return meta.ValueLen
+}
+
+func (n *nodes) ReadPart(key []byte, from, to int) []byte {
+	n.countRead()
+	part, _, _ := fetchPart(n.tx, key, from, to)
+	if len(part) != to-from {
+		n.Fail(tree.ErrDamaged)
+	}
+	return part
+}
+
 // countRead ends a transaction or a script that would walk on after its time.
 func (n *nodes) countRead() {
 	n.reads++
