@@ -2,6 +2,7 @@ package engine
 
 import (
 	"bytes"
+	"sort"
 
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
 	"github.com/raftcask/raftcask/internal/sys/threshold"
@@ -78,6 +79,7 @@ func (w *keyWalk) fillFromShardsLocked() {
 	pg := &w.page
 	pg.keys, pg.places, pg.names = pg.keys[:0], pg.places[:0], pg.names[:0]
 	for seen := 0; !w.shards.done && seen < threshold.Count(pageKeys) && len(pg.names) <= pageBytes; {
+		w.shards.skipEmptyLocked()
 		seen += w.shards.stepLocked(func(key []byte, place snapshotPlace) {
 			if !bytes.HasPrefix(key, w.prefix) || bytes.Compare(key, w.from) < 0 {
 				return
@@ -96,27 +98,57 @@ func (w *keyWalk) fillFromShardsLocked() {
 // their shard, because it has found the others.
 type shardWalk struct {
 	pin         *Pin
-	reachedAt   []uint64 // for each shard that is done, the last entry that was visible then
-	historyFrom []byte   // the keys of the history below it are done
+	next        int // the shards below it are done
+	stretches   []stretch
+	historyFrom []byte // the keys of the history below it are done
 	done        bool
+}
+
+// stretch is the shards that a walk has passed between two commits.
+type stretch struct {
+	first int    // the shard with which it begins
+	index uint64 // the last entry that was visible then
+}
+
+// reachedAt returns the last entry that was visible when the walk passed a shard.
+func (w *shardWalk) reachedAt(shard int) uint64 {
+	after := sort.Search(len(w.stretches), func(i int) bool { return w.stretches[i].first > shard })
+	return w.stretches[after-1].index
 }
 
 // stepLocked passes the keys of a shard, or of a part of the history, to fn. It returns at how many
 // it has looked. The caller has read-locked visible.
 func (w *shardWalk) stepLocked(fn func(key []byte, place snapshotPlace)) (seen int) {
 	p := w.pin
-	if len(w.reachedAt) == keydir.Shards {
+	if w.next == keydir.Shards {
 		return w.stepInHistoryLocked(fn)
 	}
 	keys, segments := p.keysLocked()
-	keys.EachInShard(len(w.reachedAt), func(key []byte, it keydir.Item) {
+	keys.EachInShard(w.next, func(key []byte, it keydir.Item) {
 		seen++
 		if it.Version <= p.Index {
 			fn(key, snapshotPlace{it, segments[it.Segment]})
 		}
 	})
-	w.reachedAt = append(w.reachedAt, p.store.committer.point.Load().index)
+	w.advanceLocked(w.next + 1)
 	return seen
+}
+
+// skipEmptyLocked passes the following shards that have no keys.
+func (w *shardWalk) skipEmptyLocked() {
+	keys, _ := w.pin.keysLocked()
+	if next := keys.NextShard(w.next); next > w.next {
+		w.advanceLocked(next)
+	}
+}
+
+// advanceLocked notes that the shards below next are done.
+func (w *shardWalk) advanceLocked(next int) {
+	index := w.pin.store.committer.point.Load().index
+	if n := len(w.stretches); n == 0 || w.stretches[n-1].index != index {
+		w.stretches = append(w.stretches, stretch{w.next, index})
+	}
+	w.next = next
 }
 
 func (w *shardWalk) stepInHistoryLocked(fn func(key []byte, place snapshotPlace)) (seen int) {
@@ -133,7 +165,7 @@ func (w *shardWalk) stepInHistoryLocked(fn func(key []byte, place snapshotPlace)
 	})
 	for _, key := range keys {
 		old := p.history.find(key, p.Index)
-		if old != nil && old.replacedAt <= w.reachedAt[p.store.visible.keys.ShardOf(key)] {
+		if old != nil && old.replacedAt <= w.reachedAt(p.store.visible.keys.ShardOf(key)) {
 			fn(key, old.place)
 		}
 	}

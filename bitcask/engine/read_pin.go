@@ -64,6 +64,7 @@ func (p *Pin) placeLocked(key []byte) snapshotPlace {
 // keyTable is the keydir, or a view of it.
 type keyTable interface {
 	Get(key []byte) (keydir.Item, bool)
+	NextShard(from int) int
 	EachInShard(shard int, fn func(key []byte, it keydir.Item))
 }
 

@@ -27,7 +27,6 @@ package keydir
 
 import (
 	"fmt"
-	"math/bits"
 	"sync"
 	"sync/atomic"
 
@@ -64,9 +63,9 @@ type Keydir struct {
 	digest xxhash.Digest // seeded; never written to
 	pool   offheap.Pool
 	shards []shard
-	// begun has a bit for each shard that has ever had a key. Nodes count their keys several times
-	// a second, and small stores should not pay for all shards then.
-	begun [shards / 64]atomic.Uint64
+	// occupied has the shards that may have keys, so that a walk of a small store skips the others.
+	occupied shardSet
+	totals   totals
 	// These are the numbers of keys and of record bytes that each shard will probably get. Expect
 	// sets them, and DropTombstones sets them back to 0.
 	expectKeys, expectBytes atomic.Int64
@@ -81,6 +80,9 @@ type Keydir struct {
 func New(seed uint64) *Keydir {
 	d := &Keydir{shards: make([]shard, shards)}
 	d.digest.ResetWithSeed(seed)
+	for i := range d.shards {
+		d.shards[i].number = uint16(i)
+	}
 	return d
 }
 
@@ -275,64 +277,6 @@ func (d *Keydir) Compact() {
 	}
 }
 
-// Counts are numbers of keys, without tombstones.
-type Counts struct {
-	Keys     int
-	Expiring int // those that have an expiry
-	Reserved int // those that begin with keyspace.Prefix
-}
-
-// begunShards yields the shards that may have keys.
-func (d *Keydir) begunShards(yield func(*shard) bool) {
-	for i := range d.begun {
-		for set := d.begun[i].Load(); set != 0; set &= set - 1 {
-			if !yield(&d.shards[64*i+bits.TrailingZeros64(set)]) {
-				return
-			}
-		}
-	}
-}
-
-// Counts adds up the shards. Concurrent changes may be counted or not.
-func (d *Keydir) Counts() (c Counts) {
-	for s := range d.begunShards {
-		s.mu.RLock()
-		c = Counts{c.Keys + s.keys, c.Expiring + s.expiring, c.Reserved + s.reserved}
-		s.mu.RUnlock()
-	}
-	return c
-}
-
-// Len is the number of keys.
-func (d *Keydir) Len() int { return d.Counts().Keys }
-
-// KeyCounts counts the records, without tombstones. Database 0 gets the keys that do not begin with
-// keyspace.Prefix. Stale keys count for no database.
-func (d *Keydir) KeyCounts() keyspace.KeyCounts {
-	c := d.keyCounts()
-	d.flushes.subtractFrom(&c)
-	return c
-}
-
-// keyCounts counts stale keys like others.
-func (d *Keydir) keyCounts() (c keyspace.KeyCounts) {
-	for s := range d.begunShards {
-		s.mu.RLock()
-		c.Databases[0].Keys += s.keys - s.reserved
-		c.Databases[0].Expiring += s.expiring
-		if h := s.hidden; h != nil {
-			for db, n := range h.Databases {
-				c.Databases[db].Keys += n.Keys
-				c.Databases[db].Expiring += n.Expiring
-				c.FieldTimers[db] += h.FieldTimers[db]
-			}
-			c.Nodes, c.Trash = c.Nodes+h.Nodes, c.Trash+h.Trash
-		}
-		s.mu.RUnlock()
-	}
-	return c
-}
-
 // Bytes is the memory held outside the Go heap, copies for open views included.
 func (d *Keydir) Bytes() int64 { return d.pool.Bytes() }
 
@@ -371,7 +315,7 @@ func (d *Keydir) clear(closing bool) {
 	for i := range d.shards {
 		s := &d.shards[i]
 		s.closed = s.closed || closing
-		h := s.detach()
+		h := s.detach(d)
 		if h == nil {
 			continue
 		}

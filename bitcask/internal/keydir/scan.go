@@ -20,7 +20,9 @@ func (d *Keydir) Scan(cursor uint64, count int, fn func(key []byte, it Item)) (n
 	}
 	count = max(count, 1)
 	from := cursor << cursorShift
-	for i := from >> (64 - shardBits); i < shards; i++ {
+	for n := d.NextShard(int(from >> (64 - shardBits))); n < shards; n = d.NextShard(n + 1) {
+		i := uint64(n)
+		from = max(from, i<<(64-shardBits))
 		seen, next, more := d.shards[i].scan(d, from, count, fn)
 		if more {
 			return (i<<(64-shardBits) | next) >> cursorShift
@@ -73,6 +75,10 @@ const Shards = shards
 
 // ShardOf returns the number of the shard that has a key.
 func (d *Keydir) ShardOf(key []byte) int { return int(d.hash(key) >> (64 - shardBits)) }
+
+// NextShard returns the first shard, beginning at from, that may have keys. It returns Shards if
+// there is none.
+func (d *Keydir) NextShard(from int) int { return d.occupied.next(from) }
 
 // EachInShard calls fn once for each key of a shard. The rules for fn are those of Scan.
 func (d *Keydir) EachInShard(shard int, fn func(key []byte, it Item)) {

@@ -18,6 +18,7 @@ type shard struct {
 	slots    table        // copy of holding.slots, which saves a get one cache miss
 	holding  *holding     // nil when there is no key
 	used     int          // occupied slots
+	number   uint16       // the index in Keydir.shards
 	closed   bool
 	keys     int                 // records that are not tombstones
 	expiring int                 // keys that have an expiry
@@ -111,8 +112,7 @@ func (s *shard) replace(d *Keydir, i int, h uint64, key []byte, it *Item) {
 func (s *shard) insert(d *Keydir, h uint64, key []byte, it *Item) {
 	s.own(d)
 	if s.holding == nil {
-		n := h >> (64 - shardBits)
-		d.begun[n/64].Or(1 << (n % 64))
+		d.occupied.add(s.number)
 		s.holding = &holding{refs: 1, arena: arena{expect: int(d.expectBytes.Load())}}
 	}
 	if s.slots.full(s.used + 1) {
@@ -185,6 +185,7 @@ func (s *shard) countHidden(r record, delta int) {
 // own prepares a change of the shard. If a view uses the memory of the shard, own gives the shard a
 // copy.
 func (s *shard) own(d *Keydir) {
+	d.totals.changed.add(s.number)
 	if s.holding == nil || s.holding.refs == 1 {
 		return
 	}
@@ -216,6 +217,7 @@ func (s *shard) compact(d *Keydir) {
 		s.reset(d)
 		return
 	}
+	d.totals.changed.add(s.number)
 	old := s.holding
 	h := &holding{refs: 1, arena: arena{expect: old.arena.bytes - old.arena.garbage}}
 	h.slots, h.block = makeTable(&d.pool, sizeFor(s.used))
@@ -250,14 +252,16 @@ func (s *shard) resize(d *Keydir, n int) {
 
 // reset empties the shard. Views keep what they have pinned.
 func (s *shard) reset(d *Keydir) {
-	if h := s.detach(); h != nil {
+	if h := s.detach(d); h != nil {
 		s.unref(d, h)
 	}
 }
 
 // detach empties the shard and returns its memory. The caller must drop the shard's reference to
 // that memory.
-func (s *shard) detach() *holding {
+func (s *shard) detach(d *Keydir) *holding {
+	d.totals.changed.add(s.number)
+	d.occupied.remove(s.number)
 	h := s.holding
 	s.holding, s.slots, s.used = nil, nil, 0
 	s.keys = 0

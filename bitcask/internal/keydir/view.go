@@ -83,6 +83,14 @@ func (v *View) unpin(i int) {
 	}
 }
 
+// NextShard is Keydir.NextShard at the moment of the view.
+func (v *View) NextShard(from int) int {
+	for from < shards && v.pinned[from] == nil {
+		from++
+	}
+	return from
+}
+
 // EachInShard is Keydir.EachInShard at the moment of the view. Unlike Range, it does not use the
 // view up.
 func (v *View) EachInShard(shard int, fn func(key []byte, it Item)) {
