@@ -6,6 +6,7 @@ package command
 import (
 	"bytes"
 	"cmp"
+	"crypto/sha256"
 	"iter"
 	"math"
 	"slices"
@@ -81,19 +82,25 @@ func (o operand) all(yield func([]byte, float64) bool) {
 	hashOf(o.collection).All()(func(member, _ []byte) bool { return yield(member, 1) })
 }
 
-// scan visits the members whose hashes are from … to-1.
-func (o operand) scan(from, to uint64, visit func(member []byte, score float64)) {
-	inRange := func(member []byte, score float64) (more bool) {
-		if more = to >= members.Cursors || members.Cursor(member) < to; more {
-			visit(member, score)
+// scan visits the members whose hashes are from … to-1. It returns false as soon as visit does.
+func (o operand) scan(from, to uint64, visit func(member []byte, score float64) bool) (more bool) {
+	more = true
+	inRange := func(member []byte, score float64) bool {
+		if !more || to < members.Cursors && members.Cursor(member) >= to {
+			return false
 		}
+		more = visit(member, score)
 		return more
 	}
-	if o.kind == keyspace.SortedSet {
+	switch {
+	case from == 0 && to >= members.Cursors: // a sorted set then comes in its order, which speeds up a later sort
+		o.all(inRange)
+	case o.kind == keyspace.SortedSet:
 		sortedOf(o.collection).Scan(from, inRange)
-		return
+	default:
+		hashOf(o.collection).Scan(from, func(member, _ []byte) bool { return inRange(member, 1) })
 	}
-	hashOf(o.collection).Scan(from, func(member, _ []byte) bool { return inRange(member, 1) })
+	return more
 }
 
 // combination is the input of an operation.
@@ -176,17 +183,76 @@ func (op operation) of(in *combination) iter.Seq2[[]byte, float64] {
 	return in.intersection
 }
 
+// difference takes time for the members of its operands, and not for their product. It reads the
+// operands that are no larger than the first one into a map, and looks members up in the others.
 func (in *combination) difference(yield func([]byte, float64) bool) {
-	for member, score := range in.operands[0].all {
-		elsewhere := slices.ContainsFunc(in.operands[1:], func(o operand) bool {
-			in.step(member)
-			_, found := o.score(member)
-			return found
+	first := in.operands[0]
+	small, large := in.subtrahends()
+	gone := memberSet{}
+	for from, to := range partsOf(small) {
+		count := stored(in.tx)
+		for _, o := range small {
+			o.scan(from, to, func(member []byte, _ float64) bool {
+				in.step(member)
+				count(gone.add(member))
+				return true
+			})
+		}
+		more := first.scan(from, to, func(member []byte, score float64) bool {
+			spend(in.tx, len(member))
+			return gone.has(member) || in.anyHas(large, member) || yield(member, score)
 		})
-		if !elsewhere && !yield(member, score) {
+		if !more {
 			return
 		}
+		clear(gone)
 	}
+}
+
+// subtrahends returns the operands after the first, each only once. The large ones have more members
+// than the first.
+func (in *combination) subtrahends() (small, large []operand) {
+	seen := map[*collection]bool{}
+	for _, o := range in.operands[1:] {
+		switch {
+		case seen[o.collection] || o.size() == 0:
+		case o.size() > in.operands[0].size():
+			large = append(large, o)
+		default:
+			small = append(small, o)
+		}
+		seen[o.collection] = true
+	}
+	return small, large
+}
+
+func (in *combination) anyHas(operands []operand, member []byte) bool {
+	return slices.ContainsFunc(operands, func(o operand) bool {
+		in.step(member)
+		_, found := o.score(member)
+		return found
+	})
+}
+
+// memberSet keeps a long member as its SHA-256, so that its memory does not depend on the lengths.
+type memberSet map[string]struct{}
+
+// add returns about how many bytes the member takes in the set.
+func (s memberSet) add(member []byte) (size int) {
+	const entryBytes = 32
+	if len(member) >= sha256.Size {
+		member = new(sha256.Sum256(member))[:]
+	}
+	s[string(member)] = struct{}{}
+	return len(member) + entryBytes
+}
+
+func (s memberSet) has(member []byte) bool {
+	if len(s) > 0 && len(member) >= sha256.Size {
+		member = new(sha256.Sum256(member))[:]
+	}
+	_, found := s[string(member)]
+	return found
 }
 
 func (in *combination) intersection(yield func([]byte, float64) bool) {
@@ -207,25 +273,35 @@ members:
 	}
 }
 
-// unionPart is about how many members a union has in its map at a time.
-const unionPart = 1 << 15
+// partMembers is about how many members a union or a difference has in its map at a time.
+const partMembers = 1 << 15
 
-// union takes one range of hashes after another. Each part looks into each operand, so many
-// operands make larger parts.
-func (in *combination) union(yield func([]byte, float64) bool) {
+// partsOf yields the ranges of hashes in which to read operands, each as from … to-1. Each part
+// looks into each operand, so many operands make larger parts.
+func partsOf(operands []operand) iter.Seq2[uint64, uint64] {
 	all := 0
-	for _, o := range in.operands {
+	for _, o := range operands {
 		all += o.size()
 	}
 	if all > maxSteps {
 		panic(errTooManySteps)
 	}
-	width := members.Cursors/uint64(1+all/max(threshold.Count(unionPart), 16*len(in.operands))) + 1
+	width := members.Cursors/uint64(1+all/max(threshold.Count(partMembers), 16*len(operands))) + 1
+	return func(yield func(from, to uint64) bool) {
+		for from := uint64(0); from < members.Cursors; from += width {
+			if !yield(from, from+width) {
+				return
+			}
+		}
+	}
+}
+
+func (in *combination) union(yield func([]byte, float64) bool) {
 	count := stored(in.tx) // a listing has its own, lower limit
 	scores := map[string]float64{}
-	for from := uint64(0); from < members.Cursors; from += width {
+	for from, to := range partsOf(in.operands) {
 		for _, o := range in.operands {
-			o.scan(from, from+width, func(member []byte, score float64) {
+			o.scan(from, to, func(member []byte, score float64) bool {
 				in.step(member)
 				score = orZero(score * o.weight)
 				if old, found := scores[string(member)]; found {
@@ -234,6 +310,7 @@ func (in *combination) union(yield func([]byte, float64) bool) {
 					count(len(member))
 				}
 				scores[string(member)] = score
+				return true
 			})
 		}
 		for member, score := range scores {
