@@ -17,9 +17,9 @@ var hyperLogLogRows = []*Spec{
 	row("pfmerge", -2, Write, grow, storesKeys(appends|flagAccess|logged), "hyperloglog", "2.8.9", "destkey [sourcekey [sourcekey ...]]", "Add the elements of HyperLogLogs to another one.", runPFMerge, sketchesLimited),
 }
 
-// mergeSketch adds a value to s, or ends the command.
-func mergeSketch(s *hll.Sketch, value []byte) {
-	switch err := s.Merge(value); {
+// needSketch ends the command after an error of package hll.
+func needSketch(err error) {
+	switch {
 	case errors.Is(err, hll.ErrNotSketch):
 		panic(Err("WRONGTYPE Key is not a valid HyperLogLog string value."))
 	case err != nil:
@@ -36,7 +36,7 @@ func mergeSketches(tx Tx, s *hll.Sketch, keys [][]byte) {
 	must(err)
 	for i, value := range stored {
 		if value != nil {
-			mergeSketch(s, value)
+			needSketch(s.Merge(value))
 		} else if meta, _ := tx.Lookup(keys[i]); !meta.Kind.IsString() {
 			panic(errWrongType)
 		}
@@ -44,25 +44,37 @@ func mergeSketches(tx Tx, s *hll.Sketch, keys [][]byte) {
 }
 
 func runPFAdd(tx Tx, args [][]byte) Reply {
-	var s hll.Sketch
 	value, meta, found := fetch(tx, args[1])
-	if found {
-		mergeSketch(&s, value)
+	if !found {
+		var s hll.Sketch
+		s.Add(args[2:])
+		return putString(tx, "pfadd", args[1], s.Encode(), 0, Int(1))
 	}
-	changed := !found
-	for _, element := range args[2:] {
-		changed = s.Add(element) || changed
-	}
-	if !changed {
+	changed, err := hll.Add(value, args[2:])
+	needSketch(err)
+	if changed == nil {
 		return Int(0)
 	}
-	return putString(tx, "pfadd", args[1], s.Encode(), meta.ExpireAt, Int(1))
+	return putString(tx, "pfadd", args[1], changed, meta.ExpireAt, Int(1))
 }
 
 func runPFCount(tx Tx, args [][]byte) Reply {
+	if len(args) > 2 {
+		return Int(countTogether(tx, args[1:]))
+	}
+	value, _, found := fetch(tx, args[1])
+	if !found {
+		return Int(0)
+	}
+	n, err := hll.Count(value)
+	needSketch(err)
+	return Int(n)
+}
+
+func countTogether(tx Tx, keys [][]byte) int64 {
 	var s hll.Sketch
-	mergeSketches(tx, &s, args[1:])
-	return Int(s.Count())
+	mergeSketches(tx, &s, keys)
+	return s.Count()
 }
 
 func runPFMerge(tx Tx, args [][]byte) Reply {

@@ -1,10 +1,7 @@
 // Package hll reads, changes and writes HyperLogLogs in the form in which Redis stores them.
 //
-//	var s hll.Sketch
-//	err := s.Merge(value)
-//	if s.Add(element) {
-//		value = s.Encode()
-//	}
+//	changed, err := hll.Add(value, elements)
+//	n, err := hll.Count(changed)
 //
 // A sketch has 16,384 registers. The low 14 bits of an element's hash choose one. The register
 // keeps the highest position of the first set bit among the other 50 bits.
@@ -13,9 +10,12 @@
 //
 //	"HYLL" | 0 dense, 1 sparse | 3 unused bytes | count, 8 bytes, little-endian | registers
 //
-// The count is Redis's cache. This package never reads it, and sets its highest bit, which says that
-// it is out of date. Dense registers have 6 bits each, and begin at the low bits of a byte. Sparse
-// registers are a sequence of runs:
+// The count is a cache, and out of date if its highest bit is set. Redis fills it when it counts.
+// Counting is a read here, so this package fills it when it writes a dense value. A sparse value is
+// quick to count, and only counting notices if its runs are corrupt.
+//
+// Dense registers have 6 bits each, and begin at the low bits of a byte. Sparse registers are a
+// sequence of runs:
 //
 //	00nnnnnn           n+1 registers are 0
 //	01nnnnnn nnnnnnnn  n+1 registers are 0
@@ -25,7 +25,6 @@ package hll
 import (
 	"encoding/binary"
 	"errors"
-	"math"
 	"math/bits"
 	"slices"
 )
@@ -37,6 +36,7 @@ const (
 
 	magic       = "HYLL"
 	formAt      = 4
+	countAt     = 8
 	headerBytes = 16
 	dense       = 0
 	sparse      = 1
@@ -55,12 +55,6 @@ var (
 	ErrCorrupt = errors.New("corrupt HyperLogLog")
 )
 
-// Sketch estimates the number of different elements. The zero value is empty.
-type Sketch struct {
-	ranks [registers]uint8
-	dense bool // a value that was merged into the sketch was dense
-}
-
 func check(value []byte) error {
 	if len(value) < headerBytes || string(value[:len(magic)]) != magic ||
 		value[formAt] > sparse || value[formAt] == dense && len(value) != denseBytes {
@@ -69,26 +63,72 @@ func check(value []byte) error {
 	return nil
 }
 
-// Merge adds the elements of a stored sketch. After an error, s is of no further use.
-func (s *Sketch) Merge(value []byte) error {
+// Add returns a copy of a value with further elements, or nil if they change no register.
+func Add(value []byte, elements [][]byte) (changed []byte, err error) {
 	if err := check(value); err != nil {
-		return err
+		return nil, err
 	}
-	body := value[headerBytes:]
-	if value[formAt] == sparse {
-		return s.mergeRuns(body)
+	if value[formAt] == dense {
+		return addDense(value, elements), nil
 	}
-	s.dense = true
-	for i := 0; i < registers; i, body = i+4, body[3:] {
-		word := uint32(body[0]) | uint32(body[1])<<8 | uint32(body[2])<<16
-		for j := range 4 {
-			s.ranks[i+j] = max(s.ranks[i+j], uint8(word>>(6*j)&63))
-		}
+	if len(elements) <= fewElements && runsCover(value[headerBytes:], elements) {
+		return nil, nil
 	}
-	return nil
+	var s Sketch
+	if err := s.Merge(value); err != nil {
+		return nil, err
+	}
+	if s.Add(elements) {
+		changed = s.Encode()
+	}
+	return changed, nil
 }
 
-func (s *Sketch) mergeRuns(runs []byte) error {
+func addDense(value []byte, elements [][]byte) (changed []byte) {
+	for _, element := range elements {
+		index, rank := place(element)
+		// The register lies in these two bytes. The first one may belong to the header.
+		last := (headerBytes*8 + 6*index + 5) / 8
+		shift := headerBytes*8 + 6*index - 8*(last-1)
+		pair := binary.LittleEndian.Uint16(value[last-1:])
+		if uint8(pair>>shift&63) >= rank {
+			continue
+		}
+		if changed == nil {
+			changed = slices.Clone(value)
+			value = changed
+		}
+		binary.LittleEndian.PutUint16(changed[last-1:], pair&^(63<<shift)|uint16(rank)<<shift)
+	}
+	if changed != nil {
+		binary.LittleEndian.PutUint64(changed[countAt:], uint64(countDense(changed[headerBytes:])))
+	}
+	return changed
+}
+
+// fewElements is how many walks over the runs cost about as much as unpacking them.
+const fewElements = 4
+
+// runsCover reports whether it is certain that the elements change no register.
+func runsCover(runs []byte, elements [][]byte) bool {
+	for _, element := range elements {
+		index, rank := place(element)
+		found := uint8(0)
+		_ = eachRun(runs, func(at, n int, rank uint8) bool { // Merge reports corrupt runs
+			if index < at+n {
+				found = rank
+			}
+			return index >= at+n
+		})
+		if found < rank {
+			return false
+		}
+	}
+	return true
+}
+
+// eachRun passes each run to visit, until that returns false. at is the run's first register.
+func eachRun(runs []byte, visit func(at, n int, rank uint8) bool) error {
 	at := 0
 	for ; len(runs) > 0; runs = runs[1:] {
 		n, rank := int(runs[0]&63)+1, uint8(0)
@@ -105,8 +145,8 @@ func (s *Sketch) mergeRuns(runs []byte) error {
 		if at+n > registers {
 			return ErrCorrupt
 		}
-		for i := at; rank > 0 && i < at+n; i++ {
-			s.ranks[i] = max(s.ranks[i], rank)
+		if !visit(at, n, rank) {
+			return nil
 		}
 		at += n
 	}
@@ -116,16 +156,10 @@ func (s *Sketch) mergeRuns(runs []byte) error {
 	return nil
 }
 
-// Add adds an element, and reports whether that has changed a register.
-func (s *Sketch) Add(element []byte) (changed bool) {
+// place returns the register of an element, and the least rank that it needs there.
+func place(element []byte) (index int, rank uint8) {
 	h := murmur64A(element)
-	register := &s.ranks[h%registers]
-	rank := uint8(min(bits.TrailingZeros64(h>>indexBits)+1, maxRank))
-	if rank <= *register {
-		return false
-	}
-	*register = rank
-	return true
+	return int(h % registers), uint8(min(bits.TrailingZeros64(h>>indexBits)+1, maxRank))
 }
 
 // murmur64A is Austin Appleby's MurmurHash64A, with the seed that the format demands.
@@ -143,96 +177,4 @@ func murmur64A(data []byte) uint64 {
 	}
 	h = (h ^ h>>r) * m
 	return h ^ h>>r
-}
-
-// Encode returns the stored form, without a cached count. It is sparse as long as that is short,
-// and no dense value was merged.
-func (s *Sketch) Encode() []byte {
-	var room [maxSparseBytes + 2]byte
-	header := binary.LittleEndian.AppendUint64(append(room[:0], magic+"\x01\x00\x00\x00"...), outOfDate)
-	if value, ok := s.appendRuns(header); ok {
-		return slices.Clone(value)
-	}
-	value := append(make([]byte, 0, denseBytes), header...)
-	value[formAt] = dense
-	for i := 0; i < registers; i += 4 {
-		word := uint32(s.ranks[i]) | uint32(s.ranks[i+1])<<6 | uint32(s.ranks[i+2])<<12 | uint32(s.ranks[i+3])<<18
-		value = append(value, byte(word), byte(word>>8), byte(word>>16))
-	}
-	return value
-}
-
-// appendRuns returns false if the sketch must be dense.
-func (s *Sketch) appendRuns(value []byte) ([]byte, bool) {
-	for rest := s.ranks[:]; len(rest) > 0; {
-		rank, n := rest[0], 1
-		if s.dense || rank > maxSparseRank || len(value) > maxSparseBytes {
-			return nil, false
-		}
-		for rank == 0 && n+8 <= len(rest) && binary.LittleEndian.Uint64(rest[n:]) == 0 {
-			n += 8
-		}
-		for n < len(rest) && rest[n] == rank && (rank == 0 || n < 4) {
-			n++
-		}
-		switch {
-		case rank > 0:
-			value = append(value, 0x80|(rank-1)<<2|byte(n-1))
-		case n > 64:
-			value = append(value, 0x40|byte((n-1)>>8), byte(n-1))
-		default:
-			value = append(value, byte(n-1))
-		}
-		rest = rest[n:]
-	}
-	return value, len(value) <= maxSparseBytes
-}
-
-// Count returns the estimate. It uses the improved estimator of Otmar Ertl's "New cardinality
-// estimation algorithms for HyperLogLog sketches", as Redis does.
-func (s *Sketch) Count() int64 {
-	var histogram [64]int
-	for _, rank := range &s.ranks {
-		histogram[rank%64]++
-	}
-	const m = float64(registers)
-	z := m * tau(1-float64(histogram[maxRank])/m)
-	for rank := maxRank - 1; rank > 0; rank-- {
-		z = (z + float64(histogram[rank])) / 2
-	}
-	z += m * sigma(float64(histogram[0])/m)
-	if estimate := math.Round(m * m / (2 * math.Ln2) / z); estimate < math.MaxInt64 {
-		return int64(estimate)
-	}
-	return math.MaxInt64
-}
-
-// sigma corrects for the share x of the registers that are 0.
-func sigma(x float64) float64 {
-	if x == 1 {
-		return math.Inf(1)
-	}
-	for sum, weight := x, 1.0; ; weight *= 2 {
-		x *= x
-		next := sum + x*weight
-		if next == sum {
-			return sum
-		}
-		sum = next
-	}
-}
-
-// tau corrects for the share 1-x of the registers that have the highest rank.
-func tau(x float64) float64 {
-	if x == 0 || x == 1 {
-		return 0
-	}
-	for sum, weight := 1-x, 0.5; ; weight /= 2 {
-		x = math.Sqrt(x)
-		next := sum - (1-x)*(1-x)*weight
-		if next == sum {
-			return sum / 3
-		}
-		sum = next
-	}
 }
