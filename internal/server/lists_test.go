@@ -165,6 +165,33 @@ func TestListEndsWithTheRightToItsKeysOrWithItsRevision(t *testing.T) {
 	})
 }
 
+func TestListCountsRightAfterThatOfAUserWithMoreRights(t *testing.T) {
+	t.Parallel()
+	withHolding(t, func(h *holding) {
+		m := h.roles()[1]
+		m.do("ACL SETUSER app on >secret +etcd ~k05*")
+		l := newLister(h, m)
+		login, err := pb.NewAuthClient(h.etcd(m)).Authenticate(h.ctx, &pb.AuthenticateRequest{Name: "app", Password: "secret"})
+		h.must(err)
+		app := metadata.AppendToOutgoingContext(h.ctx, rpctypes.TokenFieldNameGRPC, login.Token)
+		r := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("k06"), Limit: 3, Revision: l.revision}
+		_, err = l.kv.Range(h.ctx, r)
+		h.must(err)
+		if _, err := l.kv.Range(app, r); !errors.Is(err, rpctypes.ErrGRPCPermissionDenied) {
+			t.Errorf("the page of the other user: %v", err)
+		}
+		m.do("ACL LOG RESET")
+		r.Key = []byte("k05")
+		got, err := l.kv.Range(app, r)
+		if h.must(err); got.Count != 10 {
+			t.Errorf("the user's own list has %d keys, want 10", got.Count)
+		}
+		if denials := m.do("ACL LOG"); denials != "*0" {
+			t.Errorf("the node has used keys that the user has not asked for: %s", denials)
+		}
+	})
+}
+
 func TestAbandonedListHoldsOnePageOfClientMemoryForASecond(t *testing.T) {
 	t.Parallel()
 	withHolding(t, func(h *holding) {

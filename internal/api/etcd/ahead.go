@@ -39,15 +39,14 @@ func (c *call) mayReadAhead(have, more int) bool {
 	return have+more <= aheadBytes && !memory.Closed() && memory.Left()-int64(more) >= memory.Limit()/4*3
 }
 
-// readAhead begins to read a range that has count keys, as the caller's user. It returns nil if the
-// port is closed.
-func (c *call) readAhead(r mvcc.Request, count int64) *ahead {
+// readAhead begins to read a range as the caller's user. It returns nil if the port is closed.
+func (c *call) readAhead(r mvcc.Request) *ahead {
 	ctx, cancel := context.WithCancel(c.server.ctx)
-	a := &ahead{query: pageQuery(&r), cancel: cancel, page: make(chan *listing, 1)}
+	a := &ahead{query: r.Query, cancel: cancel, page: make(chan *listing, 1)}
 	reader := &call{server: c.server, conn: c.conn, ctx: ctx, login: c.login, needsLeader: true, takesTurns: true, readsAhead: true}
 	var page *listing
 	reader.method = &method{name: c.method.name, serve: func(c *call) (err error) {
-		page, err = c.readList(c.modeOf(true), &r, count) // a revision is the same on every node
+		page, err = c.readList(c.modeOf(true), &r) // a revision is the same on every node
 		return err
 	}}
 	started := c.server.start(func() {
@@ -63,16 +62,9 @@ func (c *call) readAhead(r mvcc.Request, count int64) *ahead {
 	return a
 }
 
-// pageQuery returns what must be equal if two ranges of one span are to have the same page.
-func pageQuery(r *mvcc.Request) mvcc.Query {
-	query := r.Query
-	query.Uncounted = false
-	return query
-}
-
 // takeAhead returns the answer to a range, if a has it. Otherwise it returns nil. a may be nil.
 func (c *call) takeAhead(mode dispatch.Mode, r *mvcc.Request, a *ahead) (*listing, error) {
-	if a == nil || a.query != pageQuery(r) || a.claimed.Load() {
+	if a == nil || a.query != r.Query || a.claimed.Load() {
 		return nil, nil //nolint:nilnil // there is no page
 	}
 	noKeys := *r

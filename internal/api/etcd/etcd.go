@@ -27,7 +27,7 @@
 //	call.go, login.go, memory.go   what all calls share: commands, users, --client-memory
 //	contact.go                     what becomes of calls while the node is cut off
 //	kv.go, range.go, convert.go    keys
-//	rest.go, ahead.go              lists that a client reads page by page
+//	count.go, rest.go, ahead.go    lists that a client reads page by page
 //	watch.go, deliver.go, tail.go  watches, their responses, and the newest events
 //	resume.go                      what lets a client open its watches again
 //	lease.go, lock.go, auth.go, snapshot.go, cluster.go   the other services
@@ -95,6 +95,9 @@ type History interface {
 	Events(from mvcc.Place) (mvcc.Events, error)
 	Versions(revision int64, from mvcc.Place) (list []mvcc.Placed, next mvcc.Place, err error)
 	Leases() ([]mvcc.Granted, error)
+	// Written returns the index of the log entry that has written a revision, or 0 if that is not
+	// known. It changes if an import gives the revision other keys.
+	Written(revision int64) (index uint64)
 	// Hold keeps the versions of a revision for a minute, or until release is called.
 	Hold(revision int64) (release func())
 
@@ -120,6 +123,7 @@ type Server struct {
 	pool     mem.BufferPool
 	turn     chan struct{} // has a token unless a call has the turn; see call.grow
 
+	bookmarks      bookmarks
 	toGRPC, toHTTP *handover
 
 	ctx     context.Context // ends when Close cancels the calls that still run

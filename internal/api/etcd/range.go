@@ -78,7 +78,7 @@ func (c *call) sendList(mode dispatch.Mode, r *mvcc.Request) error {
 	before := c.conn.rests.find(r)
 	l, err := c.takeAhead(mode, r, before.ahead)
 	if l == nil && err == nil {
-		l, err = c.readList(mode, r, before.count)
+		l, err = c.readList(mode, r)
 	}
 	if err != nil {
 		return err
@@ -90,9 +90,8 @@ func (c *call) sendList(mode dispatch.Mode, r *mvcc.Request) error {
 	return c.wire.send(&spliced{rangeResponse(c.header(l.result.Revision), l.result), kvsField, l.encoded.chunks()})
 }
 
-// readList reads a range in pages. count is the number of its keys, or 0 if that is not known. The
-// caller must free listing.encoded.
-func (c *call) readList(mode dispatch.Mode, r *mvcc.Request, count int64) (_ *listing, err error) {
+// readList reads a range in pages. The caller must free listing.encoded.
+func (c *call) readList(mode dispatch.Mode, r *mvcc.Request) (_ *listing, err error) {
 	l := &listing{call: c, query: &r.Query, encoded: c.newList(kvsField)}
 	defer c.release()
 	complete := false
@@ -101,7 +100,6 @@ func (c *call) readList(mode dispatch.Mode, r *mvcc.Request, count int64) (_ *li
 			l.encoded.free()
 		}
 	}()
-	r.Uncounted = count > 0
 	l.result, err = c.pages(mode, r, l.add)
 	if err == nil && l.waiting != nil {
 		l.waiting, l.more = r.Arrange(l.waiting)
@@ -109,9 +107,6 @@ func (c *call) readList(mode dispatch.Mode, r *mvcc.Request, count int64) (_ *li
 	}
 	if err != nil {
 		return nil, err
-	}
-	if r.Uncounted {
-		l.result.Count = count
 	}
 	l.result.More, l.waiting = l.more, nil
 	l.last = slices.Clone(l.last) // it would keep its whole page alive
@@ -154,13 +149,13 @@ func (l *listing) makeRoom(more int) error {
 	return l.grow(l.encoded.bytes+int(l.held), more)
 }
 
-// pages reads the keys that decide the result of a range, in pieces and at one revision. Its result
-// has the revision for the header, and the count.
-func (c *call) pages(mode dispatch.Mode, r *mvcc.Request, visit func(page *mvcc.Result) error) (*mvcc.Result, error) {
+// readPages reads the keys that decide the result of a range, in pieces and at one revision. Its
+// result has the revision for the header, and the count.
+func (c *call) readPages(mode dispatch.Mode, r *mvcc.Request, visit func(page *mvcc.Result) error) (*mvcc.Result, error) {
 	next, total, have := *r, &mvcc.Result{}, int64(0)
 	for {
 		next.Query = r.Page(have, pageBytes)
-		next.Continued = total.Revision != 0
+		next.Continued = r.Continued || total.Revision != 0
 		page, err := c.do(mode, &next)
 		if errors.Is(err, rpctypes.ErrGRPCFutureRev) && next.Continued { // the leader has answered the first page
 			page, err = c.do(linearizable, &next)

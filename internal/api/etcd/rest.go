@@ -1,7 +1,6 @@
 package etcd
 
-// This file has what a connection remembers between the pages of a list. It relies on one fact: the
-// keys of a revision never change.
+// This file has what a connection remembers between the pages of a list, in order to read ahead.
 
 import (
 	"crypto/sha256"
@@ -23,10 +22,7 @@ type rests struct {
 
 // rest is the keys that follow a page.
 type rest struct {
-	name [sha256.Size]byte // see restName
-	// count is their number. Each page must tell it, and counting again takes quadratic time for
-	// the list: 40% of the node's work for 10,000 keys in pages of 500.
-	count int64
+	name  [sha256.Size]byte // see restName
 	noted time.Time
 	ahead *ahead // their first page, or nil
 }
@@ -34,11 +30,6 @@ type rest struct {
 // restName has a fixed size, because the keys of a span may be long.
 func restName(span mvcc.Span, revision int64) [sha256.Size]byte {
 	return sha256.Sum256(fmt.Appendf(nil, "%d %d %s%s", revision, len(span.Key), span.Key, span.End))
-}
-
-// pageOfList reports whether a range returns the first keys of its span, in their order.
-func pageOfList(r *mvcc.Request) bool {
-	return r.Limit > 0 && !r.CountOnly && r.Plain() && r.SortBy == mvcc.ByKey
 }
 
 // find returns the newest rest that a range covers, or the zero value.
@@ -85,10 +76,10 @@ func (c *call) noteRest(r *mvcc.Request, l *listing, before rest) {
 	if next.Revision <= 0 {
 		next.Revision = l.result.Revision
 	}
-	after := rest{name: restName(next.Span, next.Revision), count: l.result.Count - l.keys, noted: time.Now()}
+	after := rest{name: restName(next.Span, next.Revision), noted: time.Now()}
 	// Many clients want only a first page. One that has soon asked for a second will likely go on.
 	if after.noted.Sub(before.noted) < aheadTime && l.encoded.bytes > threshold.Bytes(smallBytes) && c.mayReadAhead(0, l.encoded.bytes) {
-		after.ahead = c.readAhead(next, after.count)
+		after.ahead = c.readAhead(next)
 	}
 	c.conn.rests.add(after).ahead.discard()
 }
