@@ -130,16 +130,24 @@ func (n *Node) Status(context.Context) Status {
 	return n.status()
 }
 
+// RaftStatus is a Status that is cheap to get. It has only the node's ids and its place in Raft:
+// Role, Term, Applied, Commit, LastContactMS and Recovered.
+func (n *Node) RaftStatus() Status {
+	n.serving.RLock()
+	defer n.serving.RUnlock()
+	if n.closed.Load() {
+		return Status{ID: datadir.NameOf(n.ID()), RaftID: n.ID(), Role: RoleUnreachable}
+	}
+	return n.raftStatus()
+}
+
 // status does the same as Status. The caller must hold n.serving.
 func (n *Node) status() Status {
-	id := n.identity.Get()
-	stats := n.group.store.Stats()
-	st := Status{
-		ID: id.Name, RaftID: id.ID, Role: RoleCandidate, Zone: n.cfg.Zone, RespAddr: n.cfg.RespAddr, HTTPAddr: n.cfg.HTTPAddr, PeerAddr: n.cfg.PeerAddr,
-		Applied: n.group.AppliedIndex(), Keys: n.group.store.CountKeys().Visible, DiskBytes: stats.DiskBytes, LastContactMS: -1,
-		EtcdURL: n.cfg.EtcdURL, Version: n.cfg.Version, ClusterID: id.ClusterID, Restarts: n.group.counters.Restarts.Load(), Insecure: n.cfg.GossipAlsoPlain,
-		Level: n.group.Level(), MaxLevel: n.levels.supported(), LastBackup: lastbackup.Time(n.cfg.Dir),
-	}
+	st := n.raftStatus()
+	st.Zone, st.RespAddr, st.HTTPAddr, st.PeerAddr, st.EtcdURL = n.cfg.Zone, n.cfg.RespAddr, n.cfg.HTTPAddr, n.cfg.PeerAddr, n.cfg.EtcdURL
+	st.Keys, st.DiskBytes = n.group.store.CountKeys().Visible, n.group.store.Stats().DiskBytes
+	st.Version, st.Restarts, st.Insecure = n.cfg.Version, n.group.counters.Restarts.Load(), n.cfg.GossipAlsoPlain
+	st.Level, st.MaxLevel, st.LastBackup = n.group.Level(), n.levels.supported(), lastbackup.Time(n.cfg.Dir)
 	st.LevelWaits, st.DowngradeUntil = n.levels.waitsFor(st.Level+1), n.levels.downgradeUntil()
 	st.Memory, st.BackupLagMS = n.group.Memory(), lastbackup.Lag(n.cfg.Dir).Milliseconds()
 	if n.cfg.Vitals != nil {
@@ -160,6 +168,13 @@ func (n *Node) status() Status {
 	st.Leader = datadir.NameOf(leader)
 	trip, _ := n.RoundTrip(leader)
 	st.RoundTripMS = float64(trip.Microseconds()) / 1000
+	return st
+}
+
+// raftStatus does the same as RaftStatus. The caller must hold n.serving.
+func (n *Node) raftStatus() Status {
+	id := n.identity.Get()
+	st := Status{ID: id.Name, RaftID: id.ID, ClusterID: id.ClusterID, Role: RoleCandidate, Applied: n.group.AppliedIndex(), LastContactMS: -1}
 	s := n.group.instance()
 	if s == nil {
 		return st

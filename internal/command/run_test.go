@@ -324,8 +324,8 @@ func TestServerReplies(t *testing.T) {
 		t.Errorf("a setting was changed %d times, and one of the two requests was refused", changes)
 	}
 	sections := []describe.Section{
-		{Title: "Server", Lines: []describe.Param{{Name: "redis_version", Value: "7.4.0"}}},
-		{Title: "Clients", Lines: []describe.Param{{Name: "connected_clients", Value: "1"}}},
+		{Title: "Server", Lines: func() []describe.Param { return []describe.Param{{Name: "redis_version", Value: "7.4.0"}} }},
+		{Title: "Clients", Lines: func() []describe.Param { return []describe.Param{{Name: "connected_clients", Value: "1"}} }},
 	}
 	for line, want := range map[string]string{
 		"INFO":                "# Server\r\nredis_version:7.4.0\r\n\r\n# Clients\r\nconnected_clients:1\r\n",

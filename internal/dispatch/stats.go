@@ -288,7 +288,10 @@ func (t *batchTimes) histogram() Times {
 
 // Sections returns the parts of INFO about commands and errors.
 func (d *Dispatcher) Sections() []describe.Section {
-	commands := describe.Section{Title: "Commandstats", OnDemand: true}
+	return []describe.Section{{Title: "Commandstats", Lines: d.commandLines, OnDemand: true}, {Title: "Errorstats", Lines: d.errorLines}}
+}
+
+func (d *Dispatcher) commandLines() (lines []describe.Param) {
 	for _, c := range d.stats.commands {
 		calls, failed := c.calls()
 		rejected := c.rejected.Load()
@@ -296,18 +299,21 @@ func (d *Dispatcher) Sections() []describe.Section {
 			continue
 		}
 		micros := c.micros.Load()
-		commands.Lines = append(commands.Lines, describe.Param{Name: "cmdstat_" + c.name, Value: fmt.Sprintf(
+		lines = append(lines, describe.Param{Name: "cmdstat_" + c.name, Value: fmt.Sprintf(
 			"calls=%d,usec=%d,usec_per_call=%.2f,rejected_calls=%d,failed_calls=%d",
 			calls, micros, float64(micros)/float64(max(calls, 1)), rejected, failed)})
 	}
-	errors := describe.Section{Title: "Errorstats"}
+	return lines
+}
+
+func (d *Dispatcher) errorLines() (lines []describe.Param) {
 	d.stats.mu.Lock()
 	defer d.stats.mu.Unlock()
 	for code, n := range d.stats.errors {
-		errors.Lines = append(errors.Lines, describe.Param{Name: "errorstat_" + code, Value: fmt.Sprintf("count=%d", n)})
+		lines = append(lines, describe.Param{Name: "errorstat_" + code, Value: fmt.Sprintf("count=%d", n)})
 	}
-	slices.SortFunc(errors.Lines, func(a, b describe.Param) int { return strings.Compare(a.Name, b.Name) })
-	return []describe.Section{commands, errors}
+	slices.SortFunc(lines, func(a, b describe.Param) int { return strings.Compare(a.Name, b.Name) })
+	return lines
 }
 
 // histogram answers LATENCY HISTOGRAM [command ...]: how many calls took up to 1, 2, 4 … µs.

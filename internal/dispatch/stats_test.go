@@ -59,7 +59,7 @@ func TestBusyNodeCountsNoFailuresThatDidNotHappen(t *testing.T) {
 		}
 	})
 	for range 200_000 {
-		if lines := d.Sections()[0].Lines; len(lines) > 0 && !strings.HasSuffix(lines[0].Value, "failed_calls=0") {
+		if lines := d.Sections()[0].Lines(); len(lines) > 0 && !strings.HasSuffix(lines[0].Value, "failed_calls=0") {
 			t.Errorf("%v", lines)
 			break
 		}

@@ -75,8 +75,8 @@ func (f *fakeBackend) takeRuns() []int {
 func (f *fakeBackend) Server(_ context.Context, call command.Call) command.Reply {
 	switch call.Spec.Name {
 	case "info":
-		return describe.Info(call.Args, []describe.Section{{Title: "Server", Lines: []describe.Param{
-			{Name: "redis_version", Value: Version}, {Name: "redis_mode", Value: "standalone"},
+		return describe.Info(call.Args, []describe.Section{{Title: "Server", Lines: func() []describe.Param {
+			return []describe.Param{{Name: "redis_version", Value: Version}, {Name: "redis_mode", Value: "standalone"}}
 		}}})
 	case "role":
 		return describe.RoleMaster(0, nil)

@@ -71,7 +71,7 @@ func TestAllThatAClientMakesTheServerKeepIsCounted(t *testing.T) {
 				s := srv.Stats()
 				return s.Evicted == 1 && s.Clients == 0 && s.Memory == 0
 			})
-			for _, line := range srv.Sections()[0].Lines {
+			for _, line := range srv.Sections()[0].Lines() {
 				if strings.HasPrefix(line.Value, "calls=300,") {
 					t.Errorf("%s: all replies were built before they were counted", line.Name)
 				}

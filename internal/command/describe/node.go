@@ -80,32 +80,33 @@ func configSet(pairs [][]byte, params []Param) command.Reply {
 
 // Section is one part of INFO: a title, and the lines under it.
 type Section struct {
-	Title    string // such as "Server"; clients ask for it in lower case
-	Lines    []Param
-	OnDemand bool // not shown by default
+	Title    string         // such as "Server"; clients ask for it in lower case
+	Lines    func() []Param // is called only if the section is asked for
+	OnDemand bool           // not shown by default
 }
 
 // Info answers INFO with the requested sections. "all" and "everything" mean all of them.
 func Info(args [][]byte, sections []Section) command.Reply {
-	var b strings.Builder
+	var b []byte
 	for _, s := range sections {
 		if !s.wanted(args[1:]) {
 			continue
 		}
-		if b.Len() > 0 {
-			b.WriteString("\r\n")
+		if len(b) > 0 {
+			b = append(b, "\r\n"...)
 		}
-		b.WriteString("# " + s.Title + "\r\n")
-		for _, line := range s.Lines {
-			b.WriteString(line.Name + ":" + line.Value + "\r\n")
+		b = append(append(append(b, "# "...), s.Title...), "\r\n"...)
+		for _, line := range s.Lines() {
+			b = append(append(b, line.Name...), ':')
+			b = append(append(b, line.Value...), "\r\n"...)
 		}
 	}
-	return command.Verbatim(b.String())
+	return command.Verbatim(string(b))
 }
 
 func (s *Section) wanted(names [][]byte) bool {
 	for _, name := range names {
-		if command.IsWord(name, strings.ToUpper(s.Title)) || command.IsWord(name, "DEFAULT") && !s.OnDemand ||
+		if len(name) == len(s.Title) && strings.EqualFold(string(name), s.Title) || command.IsWord(name, "DEFAULT") && !s.OnDemand ||
 			command.IsWord(name, "ALL") || command.IsWord(name, "EVERYTHING") {
 			return true
 		}

@@ -8,6 +8,7 @@ import (
 	"math"
 	"os"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -19,7 +20,6 @@ import (
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/describe"
 	"github.com/raftcask/raftcask/internal/data/feed"
-	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch/pubsub"
 	"github.com/raftcask/raftcask/internal/dispatch/setting"
 	"github.com/raftcask/raftcask/internal/executor"
@@ -61,15 +61,8 @@ type Reporter struct {
 // freshenTime is how long INFO waits for the entries that this node lacks.
 const freshenTime = 100 * time.Millisecond
 
-// Info answers INFO. It counts keys and scripts after the writes that came before it, unless the
-// leader is slow to answer. Clients that look for the leader ask for neither, and do not wait.
+// Info answers INFO.
 func (s *Reporter) Info(ctx context.Context, args [][]byte) command.Reply {
-	if len(args) == 2 && command.IsWord(args[1], "RAFT") { // each SDK asks this 20 times a second in an election
-		return describe.Info(args, []describe.Section{s.raftSection(s.Node.Status(ctx))})
-	}
-	if describe.Info(args, []describe.Section{{Title: "Memory"}, {Title: "Keyspace"}}).Text() != "" {
-		s.freshen(ctx)
-	}
 	return describe.Info(args, s.Sections(ctx))
 }
 
@@ -81,97 +74,131 @@ func (s *Reporter) freshen(ctx context.Context) {
 	}
 }
 
-// Sections returns Redis's sections, as far as they mean something here, and one about Raft.
+// Sections returns Redis's sections, as far as they mean something here, and one about Raft. They
+// count keys and scripts after the writes that came before, unless the leader is slow to answer.
+// Clients that look for the leader ask for neither, and do not wait.
 func (s *Reporter) Sections(ctx context.Context) []describe.Section {
-	node := s.Node
-	status := node.Status(ctx)
-	stats, keyCounts := node.Group().Store().Stats(), node.Group().Store().KeyCounts()
-	clusterEnabled := "1" // redis-py's cluster client requires it
-	if s.SingleRedis || s.NoCluster {
-		clusterEnabled = "0"
+	fresh := false
+	freshly := func(lines func() []describe.Param) func() []describe.Param {
+		return func() []describe.Param {
+			if !fresh {
+				fresh = true
+				s.freshen(ctx)
+			}
+			return lines()
+		}
 	}
-	sections := []describe.Section{
-		s.serverSection(),
-		section("Clients",
-			"connected_clients", strconv.Itoa(s.Port.Clients()), "maxclients", strconv.Itoa(s.Port.Stats().MaxClients), "blocked_clients", strconv.Itoa(s.Port.Stats().Blocked),
-			"total_blocking_keys", strconv.Itoa(s.AwaitedKeys())),
-		s.memorySection(stats.KeydirBytes, stats.OrderBytes, keyCounts.Trash),
-		section("Persistence",
-			"loading", "0", "async_loading", "0", "aof_enabled", "1", "aof_last_write_status", "ok",
-			"rdb_changes_since_last_save", fmt.Sprint(max(status.Applied, s.FirstIndex)-s.FirstIndex), // no RDB file is ever saved
-			"rdb_bgsave_in_progress", "0", "rdb_last_bgsave_status", "ok",
-			"aof_current_size", fmt.Sprint(stats.DiskBytes), "segments", fmt.Sprint(stats.Segments), "disk_bytes", fmt.Sprint(stats.DiskBytes),
-			"live_bytes", fmt.Sprint(stats.LiveBytes), "dead_bytes", fmt.Sprint(stats.DeadBytes), "log_bytes", fmt.Sprint(stats.LogBytes),
-			"scrub_passes", fmt.Sprint(stats.ScrubPasses), "damaged_places", fmt.Sprint(len(stats.Damage))),
-		s.statsSection(node.Group()),
-		s.replicationSection(status),
-		cpuSection(),
-		section("Cluster", "cluster_enabled", clusterEnabled),
-		s.raftSection(status),
-		changesSection(node.Group().Feed().Stats()),
-		longSection(s.Long(), node.Group().Counters().LongCommands.Load()),
-	}
-	sections = append(withListeners(sections, s.Hub.Stats()), s.Port.Sections()...)
-	return append(sections, keyspaceSection(keyCounts))
+	return slices.Concat([]describe.Section{
+		{Title: "Server", Lines: s.serverLines},
+		{Title: "Clients", Lines: s.clientLines},
+		{Title: "Memory", Lines: freshly(s.memoryLines)},
+		{Title: "Persistence", Lines: s.persistenceLines},
+		{Title: "Stats", Lines: s.statsLines},
+		{Title: "Replication", Lines: s.replicationLines},
+		{Title: "CPU", Lines: cpuLines},
+		{Title: "Cluster", Lines: s.clusterLines},
+		{Title: "Raft", Lines: s.raftLines},
+		{Title: "Changes", Lines: s.changesLines},
+		{Title: "Long", Lines: s.longLines},
+	}, s.Port.Sections(), []describe.Section{{Title: "Keyspace", Lines: freshly(s.keyspaceLines)}})
 }
 
-// keyspaceSection has a line for each database that has keys.
-func keyspaceSection(keyCounts keyspace.KeyCounts) describe.Section {
+func (s *Reporter) clientLines() []describe.Param {
+	port, hub := s.Port.Stats(), s.Hub.Stats()
+	return params(
+		"connected_clients", number(port.Clients), "maxclients", number(port.MaxClients), "blocked_clients", number(port.Blocked),
+		"total_blocking_keys", number(s.AwaitedKeys()), "tracking_clients", number(hub.Trackers), "pubsub_clients", number(hub.Subscribers))
+}
+
+func (s *Reporter) persistenceLines() []describe.Param {
+	group := s.Node.Group()
+	stats := group.Store().Stats()
+	return params(
+		"loading", "0", "async_loading", "0", "aof_enabled", "1", "aof_last_write_status", "ok",
+		"rdb_changes_since_last_save", number(max(group.AppliedIndex(), s.FirstIndex)-s.FirstIndex), // no RDB file is ever saved
+		"rdb_bgsave_in_progress", "0", "rdb_last_bgsave_status", "ok",
+		"aof_current_size", number(stats.DiskBytes), "segments", number(stats.Segments), "disk_bytes", number(stats.DiskBytes),
+		"live_bytes", number(stats.LiveBytes), "dead_bytes", number(stats.DeadBytes), "log_bytes", number(stats.LogBytes),
+		"scrub_passes", number(stats.ScrubPasses), "damaged_places", number(len(stats.Damage)))
+}
+
+func (s *Reporter) clusterLines() []describe.Param {
+	if s.SingleRedis || s.NoCluster {
+		return params("cluster_enabled", "0")
+	}
+	return params("cluster_enabled", "1") // redis-py's cluster client requires it
+}
+
+// keyspaceLines has a line for each database that has keys.
+func (s *Reporter) keyspaceLines() []describe.Param {
+	keyCounts := s.Node.Group().Store().KeyCounts()
 	var fields []string
 	for db, n := range keyCounts.Databases {
 		if n.Keys > 0 {
 			timed := min(keyCounts.FieldTimers[db], n.Keys) // a flushed hash has its timer until the sweep comes
-			fields = append(fields, fmt.Sprint("db", db), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=0,subexpiry=%d", n.Keys, n.Expiring, timed))
+			fields = append(fields, "db"+number(db), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=0,subexpiry=%d", n.Keys, n.Expiring, timed))
 		}
 	}
-	return section("Keyspace", fields...)
+	return params(fields...)
 }
 
-func changesSection(stats feed.Stats) describe.Section {
-	return section("Changes",
-		"changes_oldest_cursor", feed.Cursor(stats.Oldest), "changes_waiters", strconv.Itoa(stats.Waiters), "changes_events", fmt.Sprint(stats.Events),
-		"changes_too_old", fmt.Sprint(stats.TooOld), "changes_cut_off", fmt.Sprint(stats.CutOff))
+func (s *Reporter) changesLines() []describe.Param {
+	stats := s.Node.Group().Feed().Stats()
+	return params(
+		"changes_oldest_cursor", feed.Cursor(stats.Oldest), "changes_waiters", number(stats.Waiters), "changes_events", number(stats.Events),
+		"changes_too_old", number(stats.TooOld), "changes_cut_off", number(stats.CutOff))
 }
 
-func section(title string, pairs ...string) describe.Section {
-	s := describe.Section{Title: title}
-	for i := 0; i+1 < len(pairs); i += 2 {
-		s.Lines = append(s.Lines, describe.Param{Name: pairs[i], Value: pairs[i+1]})
+// params takes names and values in turn.
+func params(pairs ...string) []describe.Param {
+	all := make([]describe.Param, len(pairs)/2)
+	for i := range all {
+		all[i] = describe.Param{Name: pairs[2*i], Value: pairs[2*i+1]}
 	}
-	return s
+	return all
 }
 
-func (s *Reporter) serverSection() describe.Section {
+func number[N int | int64 | uint32 | uint64](n N) string {
+	if n < 0 {
+		return strconv.FormatInt(int64(n), 10)
+	}
+	return strconv.FormatUint(uint64(n), 10)
+}
+
+func (s *Reporter) serverLines() []describe.Param {
 	_, port := topology.SplitAddr(s.RespAddr)
 	up := time.Since(s.Started)
-	return section("Server",
+	return params(
 		"redis_version", resp.Version, "redis_mode", "standalone", "raftcask_version", s.Version,
-		"os", runtime.GOOS+" "+runtime.GOARCH, "arch_bits", strconv.Itoa(strconv.IntSize),
-		"go_version", runtime.Version(), "process_id", strconv.Itoa(os.Getpid()), "run_id", s.Name, "tcp_port", strconv.Itoa(port),
-		"server_time_usec", strconv.FormatInt(time.Now().UnixMicro(), 10),
-		"uptime_in_seconds", strconv.Itoa(int(up.Seconds())), "uptime_in_days", strconv.Itoa(int(up.Hours()/24)),
+		"os", runtime.GOOS+" "+runtime.GOARCH, "arch_bits", number(strconv.IntSize),
+		"go_version", runtime.Version(), "process_id", number(os.Getpid()), "run_id", s.Name, "tcp_port", number(port),
+		"server_time_usec", number(time.Now().UnixMicro()),
+		"uptime_in_seconds", number(int(up.Seconds())), "uptime_in_days", number(int(up.Hours()/24)),
 		"availability_zone", s.Zone)
 }
 
-func (s *Reporter) memorySection(keydirBytes, orderBytes int64, trash int) describe.Section {
+func (s *Reporter) memoryLines() []describe.Param {
+	store := s.Node.Group().Store()
+	stats, trash := store.Stats(), store.KeyCounts().Trash
+	keydirBytes, orderBytes := stats.KeydirBytes, stats.OrderBytes
 	heap, index := machine.HeapBytes(), s.Node.Group().Memory()
 	used := heap + keydirBytes + orderBytes
 	resident, peak := machine.OwnBytes()
 	libraries, functions := s.Libraries()
-	return section("Memory",
-		"used_memory", strconv.FormatInt(used, 10), "used_memory_human", human(used),
-		"used_memory_rss", strconv.FormatInt(resident, 10), "used_memory_rss_human", human(resident),
-		"used_memory_peak", strconv.FormatInt(max(peak, used), 10), "used_memory_peak_human", human(max(peak, used)),
+	return params(
+		"used_memory", number(used), "used_memory_human", human(used),
+		"used_memory_rss", number(resident), "used_memory_rss_human", human(resident),
+		"used_memory_peak", number(max(peak, used)), "used_memory_peak_human", human(max(peak, used)),
 		"used_memory_peak_perc", fmt.Sprintf("%.2f%%", 100*float64(used)/float64(max(peak, used, 1))),
-		"number_of_cached_scripts", strconv.Itoa(s.Scripts()), "number_of_functions", strconv.Itoa(functions), "number_of_libraries", strconv.Itoa(libraries),
+		"number_of_cached_scripts", number(s.Scripts()), "number_of_functions", number(functions), "number_of_libraries", number(libraries),
 		"mem_fragmentation_ratio", strconv.FormatFloat(float64(resident)/float64(max(used, 1)), 'f', 2, 64),
-		"used_memory_heap", strconv.FormatInt(heap, 10), "used_memory_keydir", strconv.FormatInt(keydirBytes, 10),
-		"used_memory_order", strconv.FormatInt(orderBytes, 10),
-		"mem_clients_normal", strconv.FormatInt(s.Port.Stats().Memory, 10),
-		"used_memory_dataset", strconv.FormatInt(index.IndexBytes, 10),
-		"mem_not_counted_for_evict", strconv.FormatInt(max(used-index.IndexBytes, 0), 10),
-		"maxmemory", strconv.FormatInt(index.MaxBytes, 10), "maxmemory_human", human(index.MaxBytes), "maxmemory_policy", "noeviction", "mem_allocator", "go",
-		"lazyfree_pending_objects", strconv.Itoa(trash))
+		"used_memory_heap", number(heap), "used_memory_keydir", number(keydirBytes),
+		"used_memory_order", number(orderBytes),
+		"mem_clients_normal", number(s.Port.Stats().Memory),
+		"used_memory_dataset", number(index.IndexBytes),
+		"mem_not_counted_for_evict", number(max(used-index.IndexBytes, 0)),
+		"maxmemory", number(index.MaxBytes), "maxmemory_human", human(index.MaxBytes), "maxmemory_policy", "noeviction", "mem_allocator", "go",
+		"lazyfree_pending_objects", number(trash))
 }
 
 // maxMemory is the setting for --max-memory.
@@ -192,59 +219,65 @@ func human(bytes int64) string {
 	return fmt.Sprintf("%.2f%c", value, units[0])
 }
 
-func cpuSection() describe.Section {
+func cpuLines() []describe.Param {
 	system, user := machine.CPUSeconds()
-	return section("CPU",
+	return params(
 		"used_cpu_sys", strconv.FormatFloat(system, 'f', 6, 64), "used_cpu_user", strconv.FormatFloat(user, 'f', 6, 64))
 }
 
-func (s *Reporter) statsSection(g *cluster.Group) describe.Section {
-	clients, c := s.Port.StatsSinceReset(), g.Counters()
-	return section("Stats",
-		"total_connections_received", fmt.Sprint(clients.Accepted), "rejected_connections", fmt.Sprint(clients.Rejected), "evicted_clients", fmt.Sprint(clients.Evicted),
-		"total_commands_processed", fmt.Sprint(clients.Commands), "instantaneous_ops_per_sec", fmt.Sprint(clients.PerSecond),
-		"total_net_input_bytes", fmt.Sprint(clients.BytesIn), "total_net_output_bytes", fmt.Sprint(clients.BytesOut),
-		"total_error_replies", fmt.Sprint(clients.Errors), "keyspace_hits", fmt.Sprint(clients.Hits), "keyspace_misses", fmt.Sprint(clients.Misses),
-		"expired_subkeys", fmt.Sprint(c.ExpiredFields.Load()), "expired_keys", fmt.Sprint(c.ExpiredKeys.Load()), "evicted_keys", "0",
-		"raft_operations", fmt.Sprint(c.Operations.Load()), "raft_entries", fmt.Sprint(c.Entries.Load()), "raft_entry_bytes", fmt.Sprint(c.EntryBytes.Load()),
-		"raft_restarts", fmt.Sprint(c.Restarts.Load()), "raft_snapshots", fmt.Sprint(c.Snapshots.Load()),
-		"linearizable_reads", fmt.Sprint(c.Reads.Load()), "confirmation_rounds", fmt.Sprint(c.Rounds.Load()), "confirmation_rounds_failed", fmt.Sprint(c.RoundsFailed.Load()),
-		"proposer_queue_bytes", fmt.Sprint(g.QueueBytes()), "rejected_overloaded", fmt.Sprint(c.Overloaded.Load()))
+func (s *Reporter) statsLines() []describe.Param {
+	g := s.Node.Group()
+	clients, c, hub := s.Port.StatsSinceReset(), g.Counters(), s.Hub.Stats()
+	return params(
+		"total_connections_received", number(clients.Accepted), "rejected_connections", number(clients.Rejected), "evicted_clients", number(clients.Evicted),
+		"total_commands_processed", number(clients.Commands), "instantaneous_ops_per_sec", number(clients.PerSecond),
+		"total_net_input_bytes", number(clients.BytesIn), "total_net_output_bytes", number(clients.BytesOut),
+		"total_error_replies", number(clients.Errors), "keyspace_hits", number(clients.Hits), "keyspace_misses", number(clients.Misses),
+		"expired_subkeys", number(c.ExpiredFields.Load()), "expired_keys", number(c.ExpiredKeys.Load()), "evicted_keys", "0",
+		"raft_operations", number(c.Operations.Load()), "raft_entries", number(c.Entries.Load()), "raft_entry_bytes", number(c.EntryBytes.Load()),
+		"raft_restarts", number(c.Restarts.Load()), "raft_snapshots", number(c.Snapshots.Load()),
+		"linearizable_reads", number(c.Reads.Load()), "confirmation_rounds", number(c.Rounds.Load()), "confirmation_rounds_failed", number(c.RoundsFailed.Load()),
+		"proposer_queue_bytes", number(g.QueueBytes()), "rejected_overloaded", number(c.Overloaded.Load()),
+		"pubsub_channels", number(hub.Channels), "pubsub_patterns", number(hub.Patterns), "pubsubshard_channels", number(hub.ShardChannels),
+		"pubsub_messages", number(hub.Messages), "pubsub_disconnects", number(hub.Slow+hub.Gap+hub.CutOff),
+		"tracking_total_keys", number(hub.TrackedKeys), "tracking_total_items", number(hub.TrackedItems), "tracking_total_prefixes", number(hub.Prefixes))
 }
 
-func (s *Reporter) replicationSection(status cluster.Status) describe.Section {
-	offset := fmt.Sprint(status.Applied)
+func (s *Reporter) replicationLines() []describe.Param {
+	status := s.Node.RaftStatus()
+	offset := number(status.Applied)
 	if s.SingleRedis || s.Node.Group().IsLeader() {
 		replicas := s.replicas()
-		lines := []string{"role", "master", "connected_slaves", strconv.Itoa(len(replicas))}
+		lines := []string{"role", "master", "connected_slaves", number(len(replicas))}
 		for i, r := range replicas {
 			lines = append(lines, fmt.Sprintf("slave%d", i), fmt.Sprintf("ip=%s,port=%d,state=online,offset=%d,lag=0", r.Host, r.Port, r.Offset))
 		}
-		return section("Replication", append(lines, "master_repl_offset", offset)...)
+		return params(append(lines, "master_repl_offset", offset)...)
 	}
 	id, addr := s.leader()
 	host, port := topology.SplitAddr(addr)
-	silence := strconv.FormatInt(max(status.LastContactMS/1000, -1), 10)
-	lines := []string{"role", "slave", "master_host", host, "master_port", strconv.Itoa(port)}
+	silence := number(max(status.LastContactMS/1000, -1))
+	lines := []string{"role", "slave", "master_host", host, "master_port", number(port)}
 	if id != "" {
 		lines = append(lines, "master_link_status", "up", "master_last_io_seconds_ago", silence)
 	} else {
 		lines = append(lines, "master_link_status", "down", "master_last_io_seconds_ago", "-1", "master_link_down_since_seconds", silence)
 	}
-	return section("Replication", append(lines, "master_sync_in_progress", "0",
+	return params(append(lines, "master_sync_in_progress", "0",
 		"slave_read_only", "0", "slave_repl_offset", offset, "connected_slaves", "0", "master_repl_offset", offset)...)
 }
 
-func (s *Reporter) raftSection(status cluster.Status) describe.Section {
+func (s *Reporter) raftLines() []describe.Param {
+	status := s.Node.RaftStatus()
 	id, addr := s.leader()
 	lagging := "0"
 	if s.Node.Group().Feed().Lagging() {
 		lagging = "1"
 	}
-	return section("Raft",
-		"raft_cluster_id", status.ClusterID, "raft_recovered_cluster_id", status.Recovered, "raft_node_id", status.ID, "raft_zone", s.Zone, "raft_group", fmt.Sprint(s.GroupID),
-		"raft_role", string(status.Role), "raft_term", fmt.Sprint(status.Term), "raft_feature_level", strconv.Itoa(s.Node.Group().Level()),
-		"raft_applied", fmt.Sprint(status.Applied), "raft_commit", fmt.Sprint(status.Commit), "raft_lagging", lagging,
+	return params(
+		"raft_cluster_id", status.ClusterID, "raft_recovered_cluster_id", status.Recovered, "raft_node_id", status.ID, "raft_zone", s.Zone, "raft_group", number(s.GroupID),
+		"raft_role", string(status.Role), "raft_term", number(status.Term), "raft_feature_level", number(s.Node.Group().Level()),
+		"raft_applied", number(status.Applied), "raft_commit", number(status.Commit), "raft_lagging", lagging,
 		"raft_leader_id", id, "raft_leader_addr", addr, "raft_nodes", strings.Join(s.View.RespAddrs(), ","))
 }
 

@@ -6,12 +6,12 @@ import (
 	"strings"
 
 	"github.com/raftcask/raftcask/internal/command/describe"
-	"github.com/raftcask/raftcask/internal/executor"
 )
 
-// longSection describes the long command that runs on this node. Keys are quoted, because they may
+// longLines describes the long command that runs on this node. Keys are quoted, because they may
 // have any bytes.
-func longSection(c executor.LongCommand, begun uint64) describe.Section {
+func (s *Reporter) longLines() []describe.Param {
+	c, begun := s.Long(), s.Node.Group().Counters().LongCommands.Load()
 	keys := make([]string, len(c.Keys))
 	for i, key := range c.Keys {
 		keys[i] = strconv.QuoteToASCII(key)
@@ -20,7 +20,7 @@ func longSection(c executor.LongCommand, begun uint64) describe.Section {
 	for _, w := range c.Waiters {
 		held, heldKeys = append(held, cmp.Or(w.Client, "?")+"="+w.Name), append(heldKeys, strconv.QuoteToASCII(w.Key))
 	}
-	return section("Long",
+	return params(
 		"long_command", c.Name, "long_command_client", c.Client, "long_command_db", strconv.Itoa(c.Database),
 		"long_command_keys", strings.Join(keys, " "), "long_command_ms", strconv.FormatInt(c.Running.Milliseconds(), 10),
 		"long_command_held_clients", strconv.Itoa(c.Waiting), "long_command_held", strings.Join(held, " "),

@@ -21,7 +21,7 @@ func (s *Reporter) Settings() []describe.Param {
 		hosts = append(hosts, host)
 	}
 	_, port := topology.SplitAddr(s.Port.Addr().String())
-	immutable := section("",
+	immutable := params(
 		"availability-zone", s.Zone, "bind", strings.Join(hosts, " "), "cluster-enabled", "no", "databases", strconv.Itoa(keyspace.Databases), "dir", s.DataDir, "io-threads", "1", "port", strconv.Itoa(port))
 	const durable, noEviction = "every write is in the log on disk before its reply", "values are on disk, and no key is ever evicted"
 	// Any other value would promise something untrue.
@@ -34,7 +34,7 @@ func (s *Reporter) Settings() []describe.Param {
 		setting.Fixed("save", "", "there are no RDB files, and "+durable),
 		setting.Fixed("tcp-keepalive", "300", "the probes of connections cannot be changed"),
 	}
-	return slices.Concat(immutable.Lines, fixed, s.Port.Settings(), []describe.Param{s.maxMemory()}, s.inertSettings())
+	return slices.Concat(immutable, fixed, s.Port.Settings(), []describe.Param{s.maxMemory()}, s.inertSettings())
 }
 
 // inertSettings are those with which Redis trades memory against speed, or tunes work that a node

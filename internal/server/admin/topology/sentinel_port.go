@@ -45,11 +45,15 @@ func (s *Finder) SentinelInfo(ctx context.Context, args [][]byte, sections []des
 	})
 	_, port := SplitAddr(s.Own.SentinelAddr)
 	own := map[string]string{"redis_mode": "sentinel", "run_id": hexID(s.Node.ID()), "tcp_port": strconv.Itoa(port)}
-	for _, section := range sections {
-		for i, line := range section.Lines {
-			if value, differs := own[line.Name]; differs {
-				section.Lines[i].Value = value
+	for at, section := range sections {
+		sections[at].Lines = func() []describe.Param {
+			lines := section.Lines()
+			for i, line := range lines {
+				if value, differs := own[line.Name]; differs {
+					lines[i].Value = value
+				}
 			}
+			return lines
 		}
 	}
 	return describe.Info(args, append(sections, s.sentinelSection(dispatch.UsesTLS(ctx))))
@@ -70,5 +74,5 @@ func (s *Finder) sentinelSection(withTLS bool) describe.Section {
 		lines = append(lines, describe.Param{Name: "master0", Value: fmt.Sprintf("name=%s,status=%s,address=%s:%d,slaves=%d,sentinels=%d",
 			s.MasterName, status, w.master.Host, w.master.Port, len(w.replicas), len(w.sentinels)+1)})
 	}
-	return describe.Section{Title: "Sentinel", Lines: lines}
+	return describe.Section{Title: "Sentinel", Lines: func() []describe.Param { return lines }}
 }
