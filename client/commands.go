@@ -83,7 +83,7 @@ func (c *Client) GetBit(ctx context.Context, key string, offset int64) (bool, er
 	return c.latest(ctx).GetBit(key, offset)
 }
 
-// SetBit sets a bit of a value and returns the old bit. Each call stores the whole value again.
+// SetBit sets a bit of a value and returns the old bit.
 func (c *Client) SetBit(ctx context.Context, key string, offset int64, on bool) (bool, error) {
 	before, err := c.write(ctx, func(b *Batch) { b.SetBit(key, offset, on) }).Int()
 	return before == 1, err

@@ -20,7 +20,7 @@ type Item struct {
 	ExpireAt int64  // ms since 1970, 0 for never; see also Flushed
 	ValueLen int    // bytes
 	// Kind is 0 for a string. Only the stores of nodes have other kinds: the parts of collections,
-	// and of long bitmaps. ValueLen is then the length of that part, not of the whole.
+	// and of long strings. ValueLen is then the length of that part, not of the whole.
 	Kind keyspace.Kind
 }
 

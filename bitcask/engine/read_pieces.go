@@ -1,6 +1,6 @@
 package engine
 
-// A node keeps a long bitmap as a tree of pieces. Get, Scan and transactions show it as a string.
+// A node may keep a long string as a tree. Get, Scan and transactions show it as a string.
 
 import (
 	"errors"

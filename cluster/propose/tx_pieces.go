@@ -1,6 +1,6 @@
 package propose
 
-// A large bitmap is stored as a head and pieces, so that setting a bit does not rewrite all of it.
+// A long string may be stored as a head and pieces, so that a change does not rewrite all of it.
 // A read must never mix pieces of different versions, so it takes them from one read snapshot.
 
 import (
@@ -17,6 +17,13 @@ func (tx *Tx) CheckLength(valueBytes int) error {
 		return tx.fail(fmt.Errorf("%w: %d bytes, the limit is %d", command.ErrTooLarge, valueBytes, tx.maxValue))
 	}
 	return nil
+}
+
+func (l *leading) MayCut(key []byte) bool {
+	if e, _, _ := l.overlay.find(key); e != nil && e.write == l.overlay.write {
+		return false
+	}
+	return l.disks.hasRoom() && !l.memory.crowded()
 }
 
 // getAllWithPieces is GetAll while no read snapshot is held.
@@ -44,22 +51,27 @@ func (tx *ReadTx) holdLaterSnapshot() error {
 	return command.ErrOvertaken
 }
 
-// entryBitmapBytes closes an entry. It is half of what the events of one entry may carry (package
+// entryJoinedBytes closes an entry. It is half of what the events of one entry may carry (package
 // feed), so that the last command has room too.
-const entryBitmapBytes = 32 << 20
+const entryJoinedBytes = 32 << 20
 
-// noteBitmap is called with the new head of a string in pieces. A bit adds little to the entry, but
-// its event has the whole string. Watchers would get no values if too many shared an entry.
-func (e *entry) noteBitmap(key, head []byte) {
-	if e.bitmaps == nil {
-		e.bitmaps = map[string]int{}
+// joinedLengths has the lengths of the strings whose heads an entry writes.
+type joinedLengths struct {
+	byKey map[string]int
+	total int
+}
+
+// noteHead is called with the new head of a string. The head adds little to the entry, but its
+// event has the whole string. Watchers would get no values if too many shared an entry.
+func (e *entry) noteHead(key, head []byte) {
+	j := &e.joined
+	if j.byKey == nil {
+		j.byKey = map[string]int{}
 	}
-	e.bitmaps[string(key)], _ = tree.StringLen(head, keyspace.Pieces) // this node has just encoded it
-	total := 0
-	for _, length := range e.bitmaps {
-		total += length
-	}
-	if total >= entryBitmapBytes {
+	length, _ := tree.StringLen(head, keyspace.Pieces) // a damaged head counts as 0
+	j.total += length - j.byKey[string(key)]
+	j.byKey[string(key)] = length
+	if j.total >= entryJoinedBytes {
 		e.closed = true
 	}
 }

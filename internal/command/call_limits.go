@@ -65,7 +65,7 @@ func checkArgs(spec *Spec, args [][]byte, maxValueBytes int) *Reply {
 		return refused
 	}
 	length := spec.reach.of(args)
-	if spec.Is(cutsStrings) || spec.Name == "setrange" { // the key may be a bitmap; the command finds out
+	if spec.Is(cutsStrings) {
 		length = limitedLength(length)
 	}
 	if length > int64(maxValueBytes) {
@@ -101,11 +101,8 @@ func refuseSize(what, format string, a ...any) *Reply {
 // is now.
 func (c *Call) EffectBytesOn(view func() Tx) int {
 	if c.Spec.Is(cutsStrings) && c.logsOnlyPieces(view()) {
-		const opArgs = 4 // BITFIELD's operations have up to this many arguments, and so has SETBIT
-		return max(len(c.Args)/opArgs, 1) * (tree.PieceBytes + leafBytes)
-	}
-	if c.Spec.Name == "setrange" && c.meetsPieces(view()) {
-		return len(c.Args[3]) + 2*(tree.PieceBytes+leafBytes)
+		const opArgs = 4 // BITFIELD's operations have up to this many arguments, and so have the others
+		return len(c.Args[len(c.Args)-1]) + max(len(c.Args)/opArgs, 1)*(tree.PieceBytes+leafBytes)
 	}
 	return c.EffectBytes(func(key []byte) int {
 		meta, _ := view().Lookup(key)
@@ -113,13 +110,8 @@ func (c *Call) EffectBytesOn(view func() Tx) int {
 	})
 }
 
-func (c *Call) meetsPieces(tx Tx) bool {
-	meta, _ := tx.Lookup(keyspace.InDatabase(c.DB, c.Args[1]))
-	return meta.Kind == keyspace.Pieces
-}
-
-// logsOnlyPieces reports whether a call that writes bits meets a string in pieces, or makes one of a
-// short string.
+// logsOnlyPieces reports whether a call that changes a part meets a string in pieces, or makes one
+// of a short string.
 func (c *Call) logsOnlyPieces(tx Tx) bool {
 	meta, _ := tx.Lookup(keyspace.InDatabase(c.DB, c.Args[1]))
 	if meta.Kind == keyspace.Pieces {

@@ -6,6 +6,7 @@ import (
 	"bytes"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
 var keyRows = []*Spec{
@@ -131,7 +132,7 @@ func runMove(tx Tx, args [][]byte) Reply {
 // moveValue gives an existing value and its expiry to another key, and replaces what that key has.
 // The nodes of a collection stay where they are.
 func moveValue(from Tx, source []byte, to Tx, destination []byte) {
-	value, meta, _ := fetchAny(from, source)
+	value, meta, _ := fetchToMove(from, source)
 	if meta.Kind == keyspace.String {
 		must(to.Put(destination, value, meta.ExpireAt))
 		must(from.Delete(source))
@@ -164,12 +165,11 @@ func runCopy(tx Tx, args [][]byte) Reply {
 		return errSameObject
 	}
 	checkKeyFits(to, args[2])
-	meta, found := tx.Lookup(args[1])
+	_, found := tx.Lookup(args[1])
 	if _, taken := to.Lookup(args[2]); !found || taken && !replace {
 		return Int(0)
 	}
-	if meta.Kind == keyspace.String {
-		value, _, _ := fetch(tx, args[1])
+	if value, meta, _ := fetchToMove(tx, args[1]); meta.Kind == keyspace.String {
 		must(to.Put(args[2], value, meta.ExpireAt))
 	} else {
 		copyCollection(tx, args[1], to, args[2], meta)
@@ -253,6 +253,9 @@ var encodings = map[keyspace.Kind]string{
 
 // runObjectEncoding returns an encoding that Redis might choose.
 func runObjectEncoding(tx Tx, args [][]byte) Reply {
+	if meta, _ := tx.Lookup(args[2]); meta.Kind.IsString() && meta.ValueLen > maxEmbedded {
+		return BulkString("raw")
+	}
 	value, meta, found := fetchAny(tx, args[2])
 	_, isInt := ParseInt(value)
 	switch {
@@ -299,11 +302,22 @@ func runMemoryUsage(tx Tx, args [][]byte) Reply {
 	holdSnapshot(tx)
 	return aboutKey(tx, args[2], Nil(), func(m Meta) Reply {
 		size := int64(len(args[2]) + m.ValueLen + recordOverhead)
-		if m.Kind&keyspace.HasNodes != 0 {
+		switch {
+		case m.Kind == keyspace.Pieces:
+			size += stringNodeBytes(openString(tx, args[2]))
+		case m.Kind&keyspace.HasNodes != 0:
 			size += nodeBytes(openCollection(tx, args[2], m.Kind.Type()))
 		}
 		return Int(size)
 	})
+}
+
+// stringNodeBytes returns the space that a string takes besides its head.
+func stringNodeBytes(s openedString) int64 {
+	if s.pieces == nil {
+		return s.length + recordOverhead
+	}
+	return int64(s.nodes.Len()) * (tree.PieceBytes + recordOverhead)
 }
 
 // nodeBytes estimates the space that the nodes of a collection take, from a few of its items.

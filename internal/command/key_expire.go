@@ -7,6 +7,8 @@ package command
 import (
 	"math"
 	"strconv"
+
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
 var expireRows = []*Spec{
@@ -28,8 +30,7 @@ const (
 
 // expireIn returns the Run function of EXPIRE, PEXPIRE, EXPIREAT or PEXPIREAT. unit says whether
 // the argument is in seconds or milliseconds. If fromNow is set, the argument counts from now;
-// otherwise it is a Unix time. As in Redis, a time in the past deletes the key. Only whole records
-// are replicated, so the log gets the value again, with the new expiry.
+// otherwise it is a Unix time. As in Redis, a time in the past deletes the key.
 func expireIn(unit int64, fromNow bool) func(tx Tx, args [][]byte) Reply {
 	return func(tx Tx, args [][]byte) Reply {
 		if fromNow {
@@ -72,14 +73,21 @@ func setExpiry(tx Tx, key []byte, expireAt int64) Reply {
 		return Int(0)
 	}
 	forgetListExpiry(tx, key, meta)
-	// Redisson's locks are hashes. Their renewals must not count as growth on full disks.
-	if leader := tx.Env().Leader; leader != nil && meta.Kind.Collection() && leader.MayRenew(key) {
-		writeKind(tx, key, value, expireAt, meta.Kind)
-	} else {
-		rewrite(tx, key, value, expireAt, meta.Kind)
+	if stored := renewShortly(tx, key, value, meta, expireAt); !stored {
+		renew(tx, key, value, expireAt, meta.Kind)
 	}
 	notifyExpiry(tx, key, expireAt)
 	return Int(1)
+}
+
+// renew stores a record again, with another expiry.
+func renew(tx Tx, key, record []byte, expireAt int64, kind keyspace.Kind) {
+	// Redisson's locks are hashes. Their renewals must not count as growth on full disks.
+	if leader := tx.Env().Leader; leader != nil && kind.Collection() && leader.MayRenew(key) {
+		writeKind(tx, key, record, expireAt, kind)
+		return
+	}
+	rewrite(tx, key, record, expireAt, kind)
 }
 
 // timeLeft returns the Run function of TTL, PTTL, EXPIRETIME or PEXPIRETIME. unit says whether the

@@ -21,7 +21,7 @@ func TestCommandBeyondALimitHasNoEffect(t *testing.T) {
 		numbers = append(numbers, i)
 	}
 	s.do(numbers...)
-	s.do("SETRANGE", "large", 8<<20-1, "x")
+	s.do("SET", "large", text(8<<20))
 	s.do("MSET", "a", text(4095), "b", text(4096))
 	s.do("RPUSH", "list", "large")
 	lease := string(s.do("LEASE", "GRANT", 1000).Bytes())

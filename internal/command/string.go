@@ -13,8 +13,6 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
 
-const logsWholeValue = differs("Each change writes the whole value to the log, unless SETBIT or BITFIELD has stored it in chunks.")
-
 var stringRows = []*Spec{
 	row("get", 2, Read, readFast, oneKey(reads), "string", "1.0.0", "key", "Read the value of a key.", runGet, ReturnsValues),
 	row("getrev", 2, Read, readFast, oneKey(reads), "string", "7.4.0", "key", "Read the value of a key and its revision, for IFREV.", runGetRev, differs("Redis lacks this command.")),
@@ -25,11 +23,11 @@ var stringRows = []*Spec{
 	row("setex", 4, Write, grow, oneKey(overwrites), "string", "2.0.0", "key seconds value", "Write a value that expires in seconds.", setWithTTL(expiryEX)),
 	row("psetex", 4, Write, grow, oneKey(overwrites), "string", "2.6.0", "key milliseconds value", "Write a value that expires in milliseconds.", setWithTTL(expiryPX)),
 	row("setnx", 3, Write, growFast, oneKey(inserts), "string", "1.0.0", "key value", "Write a value if the key does not exist.", runMSetNX),
-	row("append", 3, Write, growFast, oneKey(appends|logged), "string", "2.0.0", "key value", "Add to the end of a value.", runAppend, logsWholeValue),
+	row("append", 3, Write, growFast, oneKey(appends|logged), "string", "2.0.0", "key value", "Add to the end of a value.", runAppend, cutsStrings),
 	row("strlen", 2, Read, readFast, oneKey(looks), "string", "2.2.0", "key", "Return the length of a value.", runStrlen),
 	row("getrange", 4, Read, read, oneKey(reads), "string", "2.4.0", "key start end", "Read a part of a value.", runGetRange),
 	row("substr", 4, Read, read, oneKey(reads), "string", "1.0.0", "key start end", "Read a part of a value; the old name of GETRANGE.", runGetRange),
-	row("setrange", 4, Write, grow, oneKeyBy(setRangeAccess), "string", "2.2.0", "key offset value", "Overwrite a part of a value.", runSetRange, reach{setRangeReach, errTooLong}, logsWholeValue),
+	row("setrange", 4, Write, grow, oneKeyBy(setRangeAccess), "string", "2.2.0", "key offset value", "Overwrite a part of a value.", runSetRange, reach{setRangeReach, errTooLong}, cutsStrings),
 	row("mget", -2, Read, readFast, allKeys(reads), "string", "1.0.0", "key [key ...]", "Read the values of several keys.", runMGet, ReturnsValues, differs("The values must fit the limit for a reply.")),
 	row("mset", -3, Write, grow, pairs(overwrites), "string", "1.0.1", "key value [key value ...]", "Write several keys at once.", runMSet),
 	row("msetex", -4, Write, grow, countedPairs(1, overwrites), "string", "8.4.0", "numkeys key value [key value ...] [NX|XX] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]", "Write several keys at once, with one expiry.", runMSetEx),
@@ -185,20 +183,21 @@ func setString(tx Tx, key, value []byte, expireAt int64, reply Reply) Reply {
 type present struct {
 	found bool
 	meta  Meta
-	reply Reply // its value, if the options need it
+	reply Reply // its value, with the option GET
 	holds bool  // whether the condition of the SET is met
 }
 
 func (o *setOptions) look(tx Tx, key []byte) (p present) {
-	var value []byte
+	equal := false
 	if o.get || o.condition == ifEqual || o.condition == ifOther {
-		value, p.meta, p.found = fetch(tx, key)
+		s := openString(tx, key)
+		p.meta, p.found, p.reply = s.meta, s.found, Nil()
+		if s.found && (o.get || s.length == int64(len(o.expected))) {
+			value := s.read(0, s.length)
+			p.reply, equal = Bulk(value), bytes.Equal(value, o.expected)
+		}
 	} else {
 		p.meta, p.found = tx.Lookup(key)
-	}
-	p.reply = Nil()
-	if p.found {
-		p.reply = Bulk(value)
 	}
 	switch o.condition {
 	case ifAbsent:
@@ -206,9 +205,9 @@ func (o *setOptions) look(tx Tx, key []byte) (p present) {
 	case ifPresent:
 		p.holds = p.found
 	case ifEqual:
-		p.holds = p.found && bytes.Equal(value, o.expected)
+		p.holds = equal
 	case ifOther:
-		p.holds = !p.found || !bytes.Equal(value, o.expected)
+		p.holds = !equal
 	case ifRevision:
 		if !p.meta.Kind.IsString() {
 			panic(errWrongType)

@@ -134,7 +134,6 @@ func runBitField(tx Tx, args [][]byte) Reply {
 			continue
 		}
 		if s.length < length || !bytes.Equal(value, old) {
-			s.prepareBits(length)
 			s.write(length, nil) // also for the operations that fail
 			s.write(from, value)
 			changed = true

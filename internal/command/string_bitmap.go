@@ -7,6 +7,7 @@ package command
 import (
 	"encoding/binary"
 	"errors"
+	"iter"
 	"math/bits"
 	"slices"
 
@@ -14,7 +15,7 @@ import (
 )
 
 var bitmapRows = []*Spec{
-	row("setbit", 4, Write, grow, oneKey(changes|creates|logged), "bitmap", "2.2.0", "key offset value", "Write a bit of a value.", runSetBit, reach{bitReach, errBitOffset}, cutsStrings, differs("Each change writes the whole value to the log. Once the value reaches 64 KiB, it writes only a chunk of 2 KiB.")),
+	row("setbit", 4, Write, grow, oneKey(changes|creates|logged), "bitmap", "2.2.0", "key offset value", "Write a bit of a value.", runSetBit, reach{bitReach, errBitOffset}, cutsStrings),
 	row("getbit", 3, Read, readFast, oneKey(reads), "bitmap", "2.2.0", "key offset", "Read a bit of a value.", runGetBit),
 	row("bitcount", -2, Read, read, oneKey(reads), "bitmap", "2.6.0", "key [start end [BYTE|BIT]]", "Count the bits that are set.", runBitCount),
 	row("bitpos", -3, Read, read, oneKey(reads), "bitmap", "2.8.7", "key bit [start [end [BYTE|BIT]]]", "Find the first bit that is 0, or the first that is 1.", runBitPos),
@@ -27,7 +28,7 @@ var (
 )
 
 // maxBitOpBytes limits the sources of BITOP together. Any two bitmaps fit.
-const maxBitOpBytes = 2 * maxBitmapBytes
+const maxBitOpBytes = 2 * maxPiecesBytes
 
 // parseBitOffset accepts the offsets that exist in a value of hardMaxValueBytes.
 func parseBitOffset(arg []byte) (int64, bool) {
@@ -74,7 +75,6 @@ func runSetBit(tx Tx, args [][]byte) Reply {
 		return Int(was) // nothing to write
 	}
 	value[0] ^= byte(was^bit) << (7 - offset%8)
-	s.prepareBits(at + 1)
 	s.write(at, value)
 	return s.save("setbit", Int(was))
 }
@@ -127,11 +127,22 @@ func runBitCount(tx Tx, args [][]byte) Reply {
 		return Int(0) // the range is empty, but resolve could move both start and end to 0
 	}
 	s, n := openString(tx, args[1]), 0
-	s.eachWord(resolve(s.length), false, func(_ int64, word uint64) bool {
-		n += bits.OnesCount64(word)
-		return true
-	})
+	for window := range s.bitsIn(resolve(s.length), 0) {
+		n += countOnes(window)
+	}
 	return Int(int64(n))
+}
+
+func countOnes(b []byte) (n int) {
+	order := binary.NativeEndian
+	for ; len(b) >= 32; b = b[32:] {
+		n += bits.OnesCount64(order.Uint64(b)) + bits.OnesCount64(order.Uint64(b[8:])) +
+			bits.OnesCount64(order.Uint64(b[16:])) + bits.OnesCount64(order.Uint64(b[24:]))
+	}
+	for _, last := range b {
+		n += bits.OnesCount8(last)
+	}
+	return n
 }
 
 func runBitPos(tx Tx, args [][]byte) Reply {
@@ -144,44 +155,52 @@ func runBitPos(tx Tx, args [][]byte) Reply {
 	if !s.found {
 		return Int(-bit) // a missing key counts as endless zeros
 	}
-	r, pos := resolve(s.length), int64(-1)
-	if bit == 0 && len(args) < 5 && r.from < r.to {
-		pos = r.to // zeros follow the value if no end was given
-	}
-	s.eachWord(r, bit == 0, func(at int64, word uint64) (more bool) {
-		if word != 0 {
-			pos = at + int64(bits.LeadingZeros64(word))
+	r := resolve(s.length)
+	at, other := r.from/8, byte(bit-1) // other has only the other bit
+	for window := range s.bitsIn(r, other) {
+		if i := firstUnlike(window, other); i < len(window) {
+			return Int(8*(at+int64(i)) + int64(bits.LeadingZeros8(window[i]^other)))
 		}
-		return word == 0
-	})
-	return Int(pos)
+		at += int64(len(window))
+	}
+	if bit == 0 && len(args) < 5 && r.from < r.to {
+		return Int(r.to) // zeros follow the value if no end was given
+	}
+	return Int(-1)
 }
 
-// eachWord calls fn with 64 bits at a time, and with the position of the first of them, until fn
-// returns false. If invert is set, the bits are inverted. Bits outside of r are 0.
-func (s *openedString) eachWord(r bitRange, invert bool, fn func(at int64, word uint64) (more bool)) {
-	const windowBytes = 16 << 10 // are read at a time, so that BITPOS reads little beyond its answer
-	var rest []byte
-	for at := r.from &^ 63; at < r.to; at += 64 {
-		if len(rest) == 0 {
-			rest = s.read(at/8, min(at/8+windowBytes, (r.to+7)/8))
-		}
-		if len(rest) < 8 {
-			rest = grown(rest, 8)
-		}
-		word := binary.BigEndian.Uint64(rest)
-		rest = rest[8:]
-		if invert {
-			word = ^word
-		}
-		if at < r.from {
-			word &= ^uint64(0) >> (r.from - at)
-		}
-		if left := r.to - at; left < 64 {
-			word &^= ^uint64(0) >> left
-		}
-		if !fn(at, word) {
+// firstUnlike returns the index of the first byte that is not c, or len(b).
+func firstUnlike(b []byte, c byte) (i int) {
+	word := uint64(c) * 0x0101010101010101
+	for i+8 <= len(b) && binary.NativeEndian.Uint64(b[i:]) == word {
+		i += 8
+	}
+	for i < len(b) && b[i] == c {
+		i++
+	}
+	return i
+}
+
+// bitsIn is windows for a range of bits. In the bytes at its ends, the bits outside of the range are
+// those of fill.
+func (s *openedString) bitsIn(r bitRange, fill byte) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		if r.from >= r.to {
 			return
+		}
+		at := r.from &^ 7
+		for window := range s.windows(r.from/8, (r.to+7)/8) {
+			end := at + 8*int64(len(window))
+			if before, after := max(r.from-at, 0), max(end-r.to, 0); before+after > 0 {
+				window = slices.Clone(window)
+				first, last := &window[0], &window[len(window)-1]
+				*first ^= (*first ^ fill) &^ (0xff >> before)
+				*last ^= (*last ^ fill) &^ (0xff << after)
+			}
+			if !yield(window) {
+				return
+			}
+			at = end
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/raftcask/raftcask/internal/command"
 )
 
-func TestOnlyABitmapMayBeLongerThanAValue(t *testing.T) {
+func TestStringInPiecesMayBeLongerThanAValue(t *testing.T) {
 	s := newScale(t)
 	s.MaxValueBytes = command.DefaultMaxValueBytes
 	for _, step := range [][2]string{
@@ -18,7 +18,8 @@ func TestOnlyABitmapMayBeLongerThanAValue(t *testing.T) {
 		{"BITCOUNT other", "(integer) 3"},
 		{"SETBIT seen 536870912 1", "(error) ERR bit offset"},
 		{"APPEND seen x", "(error) ERR string exceeds"},
-		{"SETRANGE text 50000000 x", "(error) ERR string exceeds"},
+		{"SETRANGE text 50000000 x", "(integer) 50000001"},
+		{"SETRANGE text 67108864 x", "(error) ERR string exceeds"},
 	} {
 		call := callOf(strings.Fields(step[0])...)
 		got := command.Check(call.Spec, call.Args, s.MaxValueBytes)

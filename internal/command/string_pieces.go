@@ -1,11 +1,16 @@
 package command
 
-// A string is one record, or a tree of pieces (tree.Pieces). Only the commands on bits cut a string,
-// and a command that writes a whole value makes it one record again. This file hides the two forms:
-// commands read a value with fetch, and a part of it with openString.
+// A string has one of three forms:
+//
+//	one record          after a command that writes a whole value
+//	a tree of pieces    after a change of a part of a long string (tree.Pieces)
+//	a head and a body   after a renewal (string_body.go)
+//
+// This file hides them: commands read a value with fetch, and a part of it with openString.
 
 import (
 	"errors"
+	"iter"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/tree"
@@ -13,18 +18,24 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/threshold"
 )
 
-// cutAtBytes is the length from which a bitmap is kept in pieces.
-const cutAtBytes = 64 << 10
-
-// maxBitmapBytes limits a string in pieces. No entry of the log has such a string as one value, but
-// GET must still be able to return it.
-const maxBitmapBytes = maxReplyBytes
+const (
+	// cutAtBytes is the length from which a string that changes in parts is kept in pieces. At that
+	// length, writing all of it takes as long as writing a piece.
+	cutAtBytes = 8 << 10
+	// longStringBytes is the length above which a read of a part takes only that part from its record.
+	longStringBytes = 16 << 10
+	// partBytes is about what the shortest of such reads costs, in bytes of a whole value.
+	partBytes = 4 << 10
+	// maxPiecesBytes limits a string in pieces. No entry of the log has such a string as one value,
+	// but GET must still be able to return it.
+	maxPiecesBytes = maxReplyBytes
+)
 
 // limitedLength returns the length with which a string in pieces counts against the limit for
-// values. Every default of that limit thus allows maxBitmapBytes, and a lower limit binds bitmaps
-// too.
+// values. Every default of that limit thus allows maxPiecesBytes, and a lower limit binds such
+// strings too.
 func limitedLength(length int64) int64 {
-	if length > maxBitmapBytes {
+	if length > maxPiecesBytes {
 		return length
 	}
 	return min(length, DefaultMaxValueBytes)
@@ -32,7 +43,16 @@ func limitedLength(length int64) int64 {
 
 // fetch returns the value of a string. It ends the command if the key holds another type.
 func fetch(tx Tx, key []byte) (value []byte, meta Meta, found bool) {
-	s := openString(tx, key)
+	record, meta, found := fetchAny(tx, key)
+	switch meta.Kind {
+	case keyspace.String:
+		return record, meta, found
+	case keyspace.Pieces:
+		if value, ok := fetchBody(tx, record); ok {
+			return value, meta, true
+		}
+	}
+	s := openInSnapshot(tx, key)
 	return s.read(0, s.length), s.meta, s.found
 }
 
@@ -45,26 +65,45 @@ type openedString struct {
 	found  bool
 	length int64
 
-	whole  []byte // the value, if it is one record
-	copied bool   // whole may be modified
+	// The value is in one of whole, unread and pieces.
 
-	pieces *tree.Pieces // nil if the value is one record
-	nodes  *collection  // the tree of pieces
+	whole  []byte
+	copied bool // whole may be modified
+
+	unread    tree.Body // its Key is nil unless the value is in that record
+	partsRead int64
+
+	pieces *tree.Pieces
+	nodes  *collection // the tree of pieces
 }
 
 // openString returns the string under a key, or an empty one if the key is missing.
 func openString(tx Tx, key []byte) openedString {
-	record, meta, found := fetchAny(tx, key)
-	if meta.Kind == keyspace.Pieces { // the head and its pieces must be of one read snapshot
-		holdSnapshot(tx)
-		record, meta, found = fetchAny(tx, key)
+	if meta, _ := tx.Lookup(key); meta.Kind == keyspace.String && meta.ValueLen <= threshold.Bytes(longStringBytes) {
+		record, meta, found := fetchAny(tx, key)
+		if meta.Kind == keyspace.String { // a read may have met a later version
+			return openedString{tx: tx, key: key, meta: meta, found: found, length: int64(len(record)), whole: record}
+		}
 	}
+	return openInSnapshot(tx, key)
+}
+
+// openInSnapshot is openString for a string that takes several reads.
+func openInSnapshot(tx Tx, key []byte) openedString {
+	holdSnapshot(tx)
+	meta, found := tx.Lookup(key)
 	s := openedString{tx: tx, key: key, meta: meta, found: found}
-	switch meta.Kind {
-	case keyspace.String:
-		s.whole, s.length = record, int64(len(record))
-	case keyspace.Pieces:
-		s.nodes = newCollection(tx, key, keyspace.String, record)
+	switch {
+	case !found:
+	case meta.Kind == keyspace.String:
+		s.unread, s.length = tree.Body{Key: key, Length: meta.ValueLen}, int64(meta.ValueLen)
+	case meta.Kind == keyspace.Pieces:
+		head, _, _ := fetchAny(tx, key)
+		if body, has := tree.BodyOf(head); has {
+			s.unread, s.length = body, int64(body.Length)
+			break
+		}
+		s.nodes = newCollection(tx, key, keyspace.String, head)
 		s.pieces = tree.PiecesOf(s.nodes.Tree)
 		s.length = int64(s.pieces.Len())
 	default:
@@ -74,38 +113,82 @@ func openString(tx Tx, key []byte) openedString {
 }
 
 // read returns the bytes from … to-1, as far as they exist. Nobody may modify them.
-func (s *openedString) read(from, to int64) []byte {
+func (s *openedString) read(from, to int64) []byte { return s.readUsing(nil, from, to) }
+
+// readUsing is read, and may overwrite scratch for its result.
+func (s *openedString) readUsing(scratch []byte, from, to int64) []byte {
 	to = min(to, s.length)
 	from = min(from, to)
-	if s.pieces == nil {
-		return s.whole[from:to]
+	switch {
+	case from == to:
+		return []byte{}
+	case s.pieces != nil:
+		spend(s.tx, int(to-from))           // missing pieces take time too
+		if to-from > DefaultMaxValueBytes { // a node with little memory has no values of this length
+			needMemory(claimOf(s.tx).Expects(int(to - from)))
+		}
+		return s.pieces.Read(buffer.Grow(scratch[:0], int(to-from)), int(from), int(to))
+	case s.unread.Key != nil && to-from+s.partsRead*partBytes < s.length:
+		s.partsRead++
+		part, meta, _ := fetchPart(s.tx, s.unread.Key, s.unread.Offset+int(from), s.unread.Offset+int(to))
+		s.checkRecord(meta)
+		return part
 	}
-	spend(s.tx, int(to-from))           // missing pieces take time too
-	if to-from > DefaultMaxValueBytes { // a node with little memory has no values of this length
-		needMemory(claimOf(s.tx).Expects(int(to - from)))
-	}
-	return s.pieces.Read(buffer.Grow(nil, int(to-from)), int(from), int(to))
+	s.load() // the parts would have cost as much
+	return s.whole[from:to]
 }
 
-// prepareBits is called before bits are written, up to the given length. It cuts a long string.
-func (s *openedString) prepareBits(length int64) {
-	if s.pieces != nil || max(s.length, length) < int64(threshold.Bytes(cutAtBytes)) {
+// windows yields the bytes from … to-1, which must exist, in parts. Each is valid until the next.
+// The parts grow, so that a search reads little beyond its answer.
+func (s *openedString) windows(from, to int64) iter.Seq[[]byte] {
+	const mostBytes = 32 << 10
+	return func(yield func([]byte) bool) {
+		var scratch []byte
+		for at, size := from, int64(tree.PieceBytes); at < to; size = min(4*size, mostBytes) {
+			end := min(at/tree.PieceBytes*tree.PieceBytes+size, to)
+			window := s.readUsing(scratch, at, end)
+			if !yield(window) {
+				return
+			}
+			if at = end; s.pieces != nil {
+				scratch = window
+			}
+		}
+	}
+}
+
+// load reads a value that is still in its record.
+func (s *openedString) load() {
+	if s.unread.Key == nil {
 		return
 	}
-	s.nodes = newCollection(s.tx, s.key, keyspace.String, nil)
-	s.pieces, s.whole = tree.Cut(s.nodes.Tree, s.whole), nil
+	record, meta, _ := fetchAny(s.tx, s.unread.Key)
+	s.checkRecord(meta)
+	s.whole, s.unread = record[s.unread.Offset:], tree.Body{}
+}
+
+func (s *openedString) checkRecord(meta Meta) {
+	if err := s.unread.Check(meta.ValueLen); err != nil {
+		(&nodes{tx: s.tx, key: s.key}).Fail(err)
+	}
 }
 
 // write copies patch to an offset. It fills a gap before the offset with zeros, even if the patch is
-// empty.
+// empty. It cuts a long string into pieces.
 func (s *openedString) write(offset int64, patch []byte) {
 	length := max(s.length, offset+int64(len(patch)))
+	inPieces := s.pieces != nil || length >= int64(threshold.Bytes(cutAtBytes))
 	switch {
 	case length == s.length:
-	case s.pieces != nil:
+	case inPieces:
 		must(checkLength(s.tx, int(limitedLength(length))))
 	default:
 		must(checkLength(s.tx, int(length)))
+	}
+	s.load()
+	if inPieces && s.pieces == nil {
+		s.nodes = replaceCollection(s.tx, s.key, keyspace.String)
+		s.pieces, s.whole = tree.Cut(s.nodes.Tree, s.whole), nil
 	}
 	s.length = length
 	if s.pieces != nil {
@@ -154,7 +237,7 @@ func stringValue(tx Tx, record []byte, kind keyspace.Kind) ([]byte, error) {
 // ErrOvertaken is returned by Walk if it has taken the head of a string in pieces, and cannot show
 // the pieces of that head. It then holds a read snapshot, so the next walk can unless the string
 // changes in between.
-var ErrOvertaken = errors.New("a bitmap changes faster than it can be read")
+var ErrOvertaken = errors.New("a long string changes faster than it can be read")
 
 // walkUntilWhole repeats a walk that returns ErrOvertaken. Each call of walk must begin anew.
 func walkUntilWhole(walk func() error) (err error) {
@@ -168,13 +251,16 @@ func walkUntilWhole(walk func() error) (err error) {
 	return err
 }
 
-// ValueAt returns a read for this node's own store. It answers with the value of a string if the key
-// has the given revision, and with nil otherwise.
-func ValueAt(key []byte, revision uint64) Call {
+// ValueAt returns a read for this node's own store. It answers with the string for which a key had
+// the given head at a revision, and with nil if the store no longer has that string.
+func ValueAt(key, head []byte, revision uint64) Call {
 	run := func(tx Tx, _ [][]byte) Reply {
+		if value, ok := fetchBody(tx, head); ok {
+			return Bulk(value)
+		}
 		holdSnapshot(tx)
-		meta, _ := tx.Lookup(key)
-		if meta.Version != revision {
+		meta, found := tx.Lookup(key)
+		if !found || meta.Version != revision {
 			return Nil()
 		}
 		return get(tx, key)

@@ -2,6 +2,7 @@ package command_test
 
 import (
 	"fmt"
+	"math/bits"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -29,6 +30,12 @@ func (s *scale) Get(key []byte) ([]byte, command.Meta, bool, error) {
 	value, meta, found, err := s.Memory.Get(key)
 	s.bytes += len(value)
 	return value, meta, found, err
+}
+
+func (s *scale) GetPart(key []byte, from, to int) ([]byte, command.Meta, bool, error) {
+	part, meta, found, err := s.Memory.GetPart(key, from, to)
+	s.bytes += len(part)
+	return part, meta, found, err
 }
 
 func (s *scale) Put(key, value []byte, expireAt int64) error {
@@ -61,6 +68,10 @@ func (s *scale) inPieces(key string) bool {
 	return meta.Kind == keyspace.Pieces
 }
 
+func (s *scale) allowBodies() {
+	_ = s.Memory.Put(keyspace.Level, keyspace.FormatLevel(keyspace.LevelBodies), 0)
+}
+
 // join makes one record of a string in pieces.
 func (s *scale) join(key string) {
 	if s.inPieces(key) {
@@ -74,6 +85,7 @@ func TestStringInPiecesAnswersAsOneRecordDoes(t *testing.T) {
 	seed := seedtest.New(t)
 	rng, whole, cut := rand.New(rand.NewPCG(seed, 0)), newScale(t), newScale(t)
 	whole.MaxValueBytes, cut.MaxValueBytes = 100_000, 100_000
+	cut.allowBodies()
 	now := whole.Clock()
 	whole.Clock, cut.Clock = func() time.Time { return now }, func() time.Time { return now }
 	place := func() int {
@@ -102,6 +114,7 @@ func TestStringInPiecesAnswersAsOneRecordDoes(t *testing.T) {
 		"BITFIELD K SET T N 0 OVERFLOW FAIL INCRBY u2 N 9;BITFIELD_RO K GET T N;GETBIT K N;BITCOUNT K;BITCOUNT K N N BIT;"+
 		"BITPOS K B;BITPOS K B ±AT;BITPOS K B N N BIT;BITOP XOR K K K;APPEND K V;SETRANGE K AT V;GETRANGE K ±AT ±AT;"+
 		"GET K;STRLEN K;MGET K K none;TYPE K;DUMP K;OBJECT ENCODING K;EXPIRE K 900;PERSIST K;GETEX K EX 800;TTL K;"+
+		"SET K V EX 700;SET K V EX 700;PEXPIRE K 600000;EXPIRE K 500;MOVE K 1;"+
 		"SET K V GET;SET K V IFREV 0;GETDEL K;DELEX K IFEQ V;RENAME K K;COPY K K REPLACE;INCR K;LLEN K;PFCOUNT K;"+
 		"SCAN 0 TYPE list;SORT list BY nosort GET *", ";")
 	whole.weigh("RPUSH", "list", "a", "b")
@@ -140,7 +153,7 @@ func flat(r command.Reply) []string {
 func TestBitCostsAPieceAndNotTheBitmap(t *testing.T) {
 	s := newScale(t)
 	s.weigh("SET", "b", strings.Repeat("\x55", 2_500_000))
-	for _, line := range []string{"APPEND b x", "SETRANGE b 9 x", "EXPIRE b 900", "GETBIT b 9", "BITFIELD b GET u8 0"} {
+	for _, line := range []string{"EXPIRE b 900", "GETBIT b 9", "BITFIELD b GET u8 0"} {
 		s.weigh(strings.Fields(line)...)
 		if s.inPieces("b") {
 			t.Fatalf("%s has cut the string", line)
@@ -157,11 +170,12 @@ func TestBitCostsAPieceAndNotTheBitmap(t *testing.T) {
 		SETRANGE b 70000 x
 		APPEND b x
 		STRLEN b
+		MEMORY USAGE b
 		EXPIRE b 800
 		RENAME b c`) {
 		args := strings.Fields(line)
 		estimate := callOf(args...).EffectBytesOn(func() command.Tx { return s })
-		if slices.Contains([]string{"SETBIT", "BITFIELD"}, args[0]) && estimate > 8<<10 {
+		if slices.Contains([]string{"SETBIT", "BITFIELD", "SETRANGE", "APPEND"}, args[0]) && estimate > 8<<10 {
 			t.Errorf("%s is expected to log %d bytes", args, estimate)
 		}
 		if reply := s.weigh(args...); reply.IsErr() || s.bytes > 32<<10 {
@@ -171,5 +185,90 @@ func TestBitCostsAPieceAndNotTheBitmap(t *testing.T) {
 	s.weigh("SET", "c", strings.Repeat("x", 100_000))
 	if problems := s.Audit(); problems != nil || s.inPieces("c") {
 		t.Errorf("SET has not made one record: %v", problems)
+	}
+}
+
+// forms has the commands that give the string k each of its forms.
+var forms = map[string][]string{
+	"one record": nil,
+	"a body":     {"EXPIRE k 900", "EXPIRE k 900"},
+	"pieces":     {"SETRANGE k 0 x"},
+}
+
+func newScaleWith(t *testing.T, value string, lines []string) *scale {
+	s := newScale(t)
+	s.allowBodies()
+	s.weigh("SET", "k", value)
+	for _, line := range lines {
+		s.weigh(strings.Fields(line)...)
+	}
+	return s
+}
+
+func TestPartOfALongStringCostsThatPart(t *testing.T) {
+	for form, lines := range forms {
+		s := newScaleWith(t, strings.Repeat("x", 1_000_000), lines)
+		for line, want := range map[string]string{
+			"GETRANGE k 500000 500002":     `"xxx"`,
+			"GETBIT k 4000001":             "(integer) 1",
+			"BITCOUNT k 500000 500007":     "(integer) 32",
+			"BITPOS k 1 500000":            "(integer) 4000001",
+			"BITFIELD_RO k GET u8 #500000": "1) (integer) 120",
+			"BITFIELD k GET u8 #500000":    "1) (integer) 120",
+			"SETBIT k 4000001 1":           "(integer) 1",
+			"SET k y IFEQ x":               "(nil)",
+			"DELEX k IFEQ x":               "(integer) 0",
+			"STRLEN k":                     "(integer) 1000000",
+			"OBJECT ENCODING k":            `"raw"`,
+			"MEMORY USAGE k":               "(integer) 10",
+		} {
+			if reply := s.weigh(strings.Fields(line)...); !strings.HasPrefix(reply.String(), want) || s.bytes > 8<<10 {
+				t.Errorf("%s: %s reads %d bytes, and answers %v", form, line, s.bytes, reply)
+			}
+		}
+	}
+}
+
+func TestBitsAreCountedAndFoundInEveryRangeOfEachForm(t *testing.T) {
+	seed := seedtest.New(t)
+	rng := rand.New(rand.NewPCG(seed, 0))
+	value := []byte("x" + strings.Repeat("\x00", 40_000) + strings.Repeat("\xff", 40_000))
+	for range 5 {
+		value[1+rng.IntN(len(value)-1)] = byte(rng.Uint32())
+	}
+	for form, lines := range forms {
+		s := newScaleWith(t, string(value), lines)
+		for range 100 {
+			first := rng.IntN(8 * len(value))
+			last := min(first+rng.IntN(1<<rng.IntN(20)), 8*len(value)-1)
+			ones, found := 0, [2]int{-1, -1}
+			for at := last; at >= first; at-- {
+				bit := bits.OnesCount8(value[at/8] & (0x80 >> (at % 8)))
+				ones, found[bit] = ones+bit, at
+			}
+			for name, want := range map[string]int{"BITCOUNT k": ones, "BITPOS k 0": found[0], "BITPOS k 1": found[1]} {
+				line := fmt.Sprint(name, " ", first, last, " BIT")
+				if got := s.weigh(strings.Fields(line)...); got.Int() != int64(want) {
+					t.Fatalf("seed %d, %s: %s answers %v, want %d", seed, form, line, got, want)
+				}
+			}
+		}
+	}
+}
+
+func TestStringWithoutItsBodyIsDamagedAndCanBeDeleted(t *testing.T) {
+	s := newScaleWith(t, strings.Repeat("x", 50_000), forms["a body"])
+	head, _, _, _ := s.Get([]byte("k"))
+	body, _ := tree.BodyOf(head)
+	if err := s.Delete(body.Key); err != nil {
+		t.Fatal(err)
+	}
+	for _, line := range []string{"GET k", "MGET k", "GETRANGE k 5 9", "APPEND k x", "RENAME k l"} {
+		if reply := s.weigh(strings.Fields(line)...); !strings.Contains(reply.Text(), "damaged") {
+			t.Errorf("%s answers %.80v", line, reply)
+		}
+	}
+	if reply := s.weigh("DEL", "k"); reply.Int() != 1 {
+		t.Errorf("DEL answers %v", reply)
 	}
 }

@@ -120,10 +120,20 @@ func (b *Bounded) GetAll(keys [][]byte, maxBytes int) (values [][]byte, err erro
 
 // Put is part of Tx.
 func (b *Bounded) Put(key, value []byte, expireAt int64) error {
-	if err := b.write(len(key) + len(value)); err != nil {
+	if err := b.countPut(key, value); err != nil {
 		return err
 	}
 	return b.Tx.Put(key, value, expireAt)
+}
+
+// countPut counts only the longest of the values that a key gets, because the log has only the last.
+// A short value is not worth a place in the map of writeOnce.
+func (b *Bounded) countPut(key, value []byte) error {
+	const shortBytes = 64
+	if len(value) <= shortBytes || b.Timing() == Untimed { // only a node limits the memory of the others
+		return b.write(len(key) + len(value))
+	}
+	return b.writeOnce(key, len(value))
 }
 
 // Delete is part of Tx.

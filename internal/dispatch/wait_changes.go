@@ -65,9 +65,9 @@ func (c *Client) changes(r Request) (reply command.Reply) {
 }
 
 // valueAt is feed.Limits.ValueAt. The store has applied the entries that the feed returns.
-func (c *Client) valueAt(key []byte, revision uint64) ([]byte, error) {
+func (c *Client) valueAt(key, head []byte, revision uint64) ([]byte, error) {
 	db, key, _ := keyspace.SplitDatabase(key)
-	call := command.ValueAt(key, revision)
+	call := command.ValueAt(key, head, revision)
 	call.DB = db
 	reply := c.d.backend.Peek(call)
 	if reply.IsErr() {

@@ -723,14 +723,15 @@ func TestPipelineOfLargeReadsIsExecutedInParts(t *testing.T) {
 	})
 }
 
-// TestLargeEffectsGoOneByOne: an appended byte adds the whole value to the log, and other clients
+// TestLargeEffectsGoOneByOne: a short command may add a whole value to the log, and other clients
 // must be able to write in between.
 func TestLargeEffectsGoOneByOne(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		for batch, runs := range map[string]string{
-			"APPEND k x; APPEND k x; SET j 1; EXPIRE k 9": "propose 1 propose 2 propose 1",
-			"APPEND j x; APPEND j x; SETRANGE j 5 x":      "propose 3",
-			"SETRANGE j 4000000 x; SETRANGE j 4000000 x":  "propose 1 propose 1",
+			"COPY k a; COPY k b; SET j 1; EXPIRE k 9":    "propose 1 propose 2 propose 1",
+			"APPEND k x; APPEND k x; APPEND k x":         "propose 1 propose 2",
+			"APPEND j x; APPEND j x; SETRANGE j 5 x":     "propose 3",
+			"SETRANGE j 4000000 x; SETRANGE j 4000000 x": "propose 2",
 		} {
 			g := newFakeGroup()
 			g.data["k"] = strings.Repeat("v", maxRunBytes*3/4)

@@ -22,7 +22,7 @@ func (r *rack) fillDisks(machines ...*rackMachine) {
 	}
 	for i, refusals := 0, 0; refusals < 20; i++ {
 		time.Sleep(200 * time.Millisecond)
-		if reply := r.leader().do(fmt.Sprintf("SETRANGE filler%d 30000 x", i)); strings.Contains(reply, "full") {
+		if reply := r.leader().do(fmt.Sprintf("SET filler%d %030001d", i, 0)); strings.Contains(reply, "full") {
 			refusals++
 		} else if refusals = 0; i > 1000 {
 			r.t.Fatalf("the disks must be full: %s", reply)

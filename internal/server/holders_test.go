@@ -269,7 +269,7 @@ func TestFullDisksCostNoLock(t *testing.T) {
 		// A full leader gives way to a node with room, and merges make some, so the filling goes on.
 		const pause = 200 * time.Millisecond
 		for i, fullFor := 0, time.Duration(0); fullFor < 5*shortestTTL; i++ {
-			if reply := h.leader().do(fmt.Sprintf("SETRANGE filler%d 30000 x", i)); strings.Contains(reply, "full") {
+			if reply := h.leader().do(fmt.Sprintf("SET filler%d %030001d", i, 0)); strings.Contains(reply, "full") {
 				fullFor += pause
 				time.Sleep(pause)
 			} else if i > 1000 {

@@ -24,7 +24,7 @@ func TestIdleWorkersLeaveTheRoomThatFullDisksKeepForDeletes(t *testing.T) {
 		// A full leader gives way to a node with room, and merges make some, so the filling goes
 		// on.
 		for i, refusals := 0, 0; refusals < 20; i++ {
-			if reply := h.leader().do(fmt.Sprintf("SETRANGE filler%d 30000 x", i)); strings.Contains(reply, "full") {
+			if reply := h.leader().do(fmt.Sprintf("SET filler%d %030001d", i, 0)); strings.Contains(reply, "full") {
 				refusals++
 				time.Sleep(200 * time.Millisecond)
 			} else if refusals = 0; i > 1000 {

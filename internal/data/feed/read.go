@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/data/tree"
 )
 
 // Event is a change as a watcher sees it.
@@ -23,7 +24,7 @@ type Event struct {
 	Kind     keyspace.Kind
 	ExpireAt int64
 
-	inPieces bool // the log has only the head of the value
+	head []byte // of a string, if the log has no more of it
 }
 
 // Limits bound one Read. It returns whole entries, so its last entry may go beyond them.
@@ -32,8 +33,9 @@ type Limits struct {
 	NoValues bool
 	// Attributes asks for the events with that Op too.
 	Attributes bool
-	// ValueAt, if set, reads a string in pieces. It returns nil unless the key has that revision.
-	ValueAt func(key []byte, revision uint64) ([]byte, error)
+	// ValueAt, if set, reads the string for which a key had a head at a revision. It returns nil if
+	// the store no longer has that string.
+	ValueAt func(key, head []byte, revision uint64) ([]byte, error)
 }
 
 const (
@@ -57,7 +59,7 @@ func (f *Feed) Read(filter *Filter, after uint64, limits Limits) (events []Event
 		e, err := f.Entry(after + 1)
 		if err == nil {
 			events = e.appendEvents(events, filter, limits)
-			err = limits.joinPieces(events[before:])
+			events, err = limits.joinValues(events, before)
 		}
 		if err != nil && before > 0 {
 			events = events[:before]
@@ -114,27 +116,35 @@ func (e *Entry) appendEvents(events []Event, filter *Filter, limits Limits) []Ev
 				event.Value = []byte{}
 			}
 		}
-		event.inPieces = values && keyspace.Kind(c.Kind) == keyspace.Pieces
+		if values && keyspace.Kind(c.Kind) == keyspace.Pieces {
+			event.head = c.Value
+		}
 		events = append(events, event)
 	}
 	return events
 }
 
-// joinPieces gives the events of one entry the values that the log lacks.
-func (l Limits) joinPieces(events []Event) (err error) {
+// joinValues gives the events of one entry, which begin at first, the values that the log lacks.
+//
+// It leaves out the renewal of a string whose body is gone. An earlier event had that value, and a
+// later one replaces it.
+func (l Limits) joinValues(events []Event, first int) (_ []Event, err error) {
 	if l.ValueAt == nil {
-		return nil
+		return events, nil
 	}
-	for i, joined := 0, 0; i < len(events) && joined < maxJoinedBytes; i++ {
-		e := &events[i]
-		if !e.inPieces || e.Revision == 0 {
-			continue
+	kept, joined := events[:first], 0
+	for _, e := range events[first:] {
+		if e.head != nil && joined < maxJoinedBytes {
+			e.Value, err = l.ValueAt(e.Key, e.head, e.Revision)
+			if err != nil {
+				return events, err
+			}
+			if _, renewal := tree.BodyOf(e.head); renewal && e.Value == nil {
+				continue
+			}
+			joined += len(e.Value)
 		}
-		e.Value, err = l.ValueAt(e.Key, e.Revision)
-		if err != nil {
-			return err
-		}
-		joined += len(e.Value)
+		kept = append(kept, e)
 	}
-	return nil
+	return kept, nil
 }

@@ -12,7 +12,7 @@ func (n *node) applyHeads(keys ...string) {
 	n.apply(keys...)
 	changes := n.entries[len(n.entries)-1].Changes
 	for i := range changes {
-		changes[i].Kind = uint8(keyspace.Pieces)
+		changes[i].Kind, changes[i].Value = uint8(keyspace.Pieces), []byte("head")
 	}
 }
 
@@ -20,7 +20,7 @@ func TestLongBitmapsOfOneReadAreLimited(t *testing.T) {
 	n, value := start(t), make([]byte, maxJoinedBytes/2)
 	n.applyHeads("a", "b", "c")
 	n.applyHeads("d")
-	limits := Limits{Events: 100, ValueAt: func([]byte, uint64) ([]byte, error) { return value, nil }}
+	limits := Limits{Events: 100, ValueAt: func([]byte, []byte, uint64) ([]byte, error) { return value, nil }}
 	events, position, err := n.Read(filterOf(nil, []string{""}), 0, limits)
 	if err != nil || position != 1 || len(events) != 3 {
 		t.Fatalf("%d events up to %d: %v", len(events), position, err)
@@ -34,7 +34,7 @@ func TestBitmapThatCannotBeReadIsNoEventWithoutAValue(t *testing.T) {
 	n, all, damage := start(t), filterOf(nil, []string{""}), errors.New("damage")
 	n.apply("a")
 	n.applyHeads("b")
-	limits := Limits{Events: 100, ValueAt: func([]byte, uint64) ([]byte, error) { return nil, damage }}
+	limits := Limits{Events: 100, ValueAt: func([]byte, []byte, uint64) ([]byte, error) { return nil, damage }}
 	events, position, err := n.Read(all, 0, limits)
 	if err != nil || position != 1 || len(events) != 1 {
 		t.Fatalf("%d events up to %d: %v", len(events), position, err)

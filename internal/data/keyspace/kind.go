@@ -19,8 +19,8 @@ const (
 	// HasNodes is added to the kind of a head that does not hold the whole collection.
 	HasNodes Kind = 8
 
-	// Pieces is the head of a long string that is stored as a collection of its pieces. It needs
-	// feature level 5.
+	// Pieces is the head of a long string that is stored as a collection of its pieces, or as one
+	// body. Pieces need feature level 5, and a body needs LevelBodies.
 	Pieces = String | HasNodes
 )
 

@@ -1,6 +1,7 @@
 package tree
 
-// A long bitmap is a tree too, so that a bit logs a piece and not the whole string. The format:
+// A long string that is changed in parts is a tree too, so that a change logs a piece and not the
+// whole string. The format:
 //
 //	head's Extra   the length of the string, a uvarint
 //	item           number of the piece, u32 big-endian → PieceBytes bytes
@@ -32,7 +33,8 @@ type Pieces struct {
 	length int
 }
 
-// PiecesOf returns the string in a tree that was opened with a head of the kind keyspace.Pieces.
+// PiecesOf returns the string in a tree that was opened with a head of the kind keyspace.Pieces. The
+// head must have no body.
 func PiecesOf(t *Tree) *Pieces {
 	length, err := parseLength(t.Extra)
 	if err != nil {
@@ -108,6 +110,15 @@ func (p *Pieces) Write(offset int, patch []byte) {
 	}
 }
 
+// ShortenHead moves the root into a node of its own.
+func (p *Pieces) ShortenHead() {
+	t := p.tree
+	t.root.unpack()
+	t.touch(t.root)
+	t.root = &node{level: t.root.level + 1, children: entriesOf([]*node{t.root}, child{})}
+	t.unsaved = true
+}
+
 // pieceKey returns the key of the piece that has the byte at an offset.
 func pieceKey(offset int) []byte {
 	return binary.BigEndian.AppendUint32(nil, uint32(offset/PieceBytes))
@@ -145,6 +156,13 @@ func StringLen(record []byte, kind keyspace.Kind) (int, error) {
 func StringValue(record []byte, kind keyspace.Kind, read func(key []byte) ([]byte, error)) (value []byte, err error) {
 	if kind != keyspace.Pieces {
 		return record, nil
+	}
+	if body, found := BodyOf(record); found {
+		leaf, err := read(body.Key)
+		if err != nil {
+			return nil, err
+		}
+		return body.Value(leaf)
 	}
 	defer func() {
 		switch reason := recover().(type) {
