@@ -1,10 +1,11 @@
 // Command commands looks for calls that cost more than they touch. It measures the processor time
-// of each call on small and on large data, beside Redis where Redis has the call.
+// of each call on small and on large data, beside Redis or etcd if they have the call.
 //
-//	go run ./commands -raftcask ../bin/raftcask -only 'string APPEND'
+//	go run ./commands -raftcask ../bin/raftcask -etcd ../bin/etcd-v3.7.5 -only 'string APPEND'
 //
-// rows.txt has the rows of the Redis protocol, and redis.go sends them. sweep.go lets the systems
-// take turns, meter.go measures one row on one system, and report.go writes the page.
+// rows.txt has the rows of the Redis protocol, and redis.go sends them. The rows of etcd.go,
+// consul.go, sdk.go, cli.go and engine.go are functions, in the form of calls.go. sweep.go lets the
+// systems take turns, meter.go measures one row on one system, and report.go writes the page.
 package main
 
 import (
@@ -14,6 +15,7 @@ import (
 	"io"
 	"os"
 	"regexp"
+	"slices"
 
 	"github.com/raftcask/raftcask/bench/internal/machine"
 	"github.com/raftcask/raftcask/bench/internal/program"
@@ -21,9 +23,9 @@ import (
 
 type options struct {
 	program.Subject
-	before, redis string
-	port          int
-	only          *regexp.Regexp
+	before, redis, etcd string
+	port                int
+	only                *regexp.Regexp
 }
 
 func main() { os.Exit(program.Run(os.Args[1:], os.Stdout, os.Stderr, parse, run)) }
@@ -32,6 +34,7 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 	fs := o.Flags("commands", "6 GiB", stderr)
 	fs.StringVar(&o.before, "before", "", "an earlier build, for one more column")
 	fs.StringVar(&o.redis, "redis", "", "the program redis-server (default: that of Debian 13, which needs root)")
+	fs.StringVar(&o.etcd, "etcd", "", "the program etcd (default: measure etcd's API without it)")
 	fs.IntVar(&o.port, "port", 17500, "the first of the ports that the servers take")
 	o.only = regexp.MustCompile("")
 	fs.Func("only", "measure only the rows that match this `regexp`, and write no result", func(text string) (err error) {
@@ -43,26 +46,27 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 }
 
 func run(ctx context.Context, o options, stdout io.Writer) error {
-	about := fmt.Sprintf(method, machine.Describe(ctx, o.Dir), o.redisVersion(ctx), maxSamples, maxCalls)
+	about := fmt.Sprintf(method, machine.Describe(ctx, o.Dir), o.redisVersion(ctx), machine.Output(ctx, o.etcd, "--version"), maxSamples, maxCalls)
 	s := &sweep{options: o}
-	commands, err := s.measureCommands(ctx)
-	if err != nil {
-		return err
+	var found results
+	for _, part := range []struct {
+		rows    *[]row
+		measure func(context.Context) ([]row, error)
+	}{{&found.commands, s.measureCommands}, {&found.etcd, s.measureEtcd}, {&found.clients, s.measureClients}, {&found.engine, s.measureEngine}} {
+		rows, err := part.measure(ctx)
+		if err != nil {
+			s.failures = append(s.failures, err)
+			break
+		}
+		*part.rows = rows
 	}
-	if len(commands)+len(s.failures) == 0 {
+	if len(slices.Concat(found.commands, found.etcd, found.clients, found.engine))+len(s.failures) == 0 {
 		return fmt.Errorf("no row matches %q", o.only)
 	}
-	compared, alone := byPeer(commands)
-
-	page := &report{withBefore: o.before != ""}
-	page.WriteString("# The cost of each command\n\n")
-	page.summary(compared)
-	page.WriteString(about)
-	page.comparison("Commands beside Redis", "Redis", compared)
-	page.growth("Commands that this Redis lacks", alone)
+	page := found.page(about, o.before != "")
 	if len(s.failures) > 0 || o.only.String() != "" {
-		_, err := io.WriteString(stdout, page.String())
+		_, err := io.WriteString(stdout, page)
 		return errors.Join(append(s.failures, err)...)
 	}
-	return o.Report(stdout, page.String())
+	return o.Report(stdout, page)
 }

@@ -37,6 +37,7 @@ type meter struct {
 	clock  func() time.Duration
 	logged func() float64 // the size of the log in bytes; nil if the system does not tell
 	idle   float64        // the cores that the system uses without requests
+	local  bool           // the system runs in this process
 }
 
 func newMeter(clock func() time.Duration, logged func() float64) *meter {
@@ -46,7 +47,7 @@ func newMeter(clock func() time.Duration, logged func() float64) *meter {
 }
 
 func (m *meter) measure(w workload) (c cost, err error) {
-	// The first step does not count, because it may give the data another form.
+	// The first step may give the data another form, so it counts only if it is very slow.
 	step, _, err := m.single(w)
 	if err != nil {
 		return cost{}, err
@@ -57,6 +58,19 @@ func (m *meter) measure(w workload) (c cost, err error) {
 			return cost{}, err
 		}
 	}
+	c.micros, err = m.median(w, step)
+	if c.loggedBytes > manyLoggedBytes || step > slowStep || w.prepare != nil {
+		m.awaitIdle()
+	}
+	return c, err
+}
+
+// median returns the microseconds of one call. step is the time of an earlier step.
+func (m *meter) median(w workload, step time.Duration) (float64, error) {
+	micros := func(spent time.Duration, steps int) float64 { return spent.Seconds() * 1e6 / float64(steps*w.calls) }
+	if step > figureTime {
+		return micros(step, 1), nil
+	}
 	steps, least := max(1, min(maxCalls/w.calls, int(sampleTime/step))), minSamples
 	if w.prepare != nil {
 		steps = 1
@@ -65,21 +79,20 @@ func (m *meter) measure(w workload) (c cost, err error) {
 		least = 1
 	}
 	var samples rounds.Figures
-	for began := time.Now(); len(samples) < least || len(samples) < maxSamples && time.Since(began) < figureTime; {
+	for began := time.Now(); len(samples) < maxSamples; {
+		if len(samples) >= least && time.Since(began) > figureTime {
+			break
+		}
 		if err := m.prepare(w); err != nil {
-			return cost{}, err
+			return 0, err
 		}
 		spent, err := m.time(func() error { return w.run(steps, true) })
 		if err != nil {
-			return cost{}, err
+			return 0, err
 		}
-		samples = append(samples, spent.Seconds()*1e6/float64(steps*w.calls))
+		samples = append(samples, micros(spent, steps))
 	}
-	if c.loggedBytes > manyLoggedBytes || step > slowStep || w.prepare != nil {
-		m.awaitIdle()
-	}
-	c.micros = samples.Median()
-	return c, nil
+	return samples.Median(), nil
 }
 
 // measureLog returns the shortest time of a step, and the bytes that one call logs. Calls in a
@@ -133,8 +146,10 @@ func (m *meter) prepare(w workload) error {
 func (m *meter) time(f func() error) (time.Duration, error) {
 	before, began := m.clock(), time.Now()
 	err := f()
-	// The clock of another process lacks the latest time of a thread that still runs.
-	_ = unix.Nanosleep(&unix.Timespec{Nsec: 50_000}, nil) // a signal only shortens the pause
+	if !m.local {
+		// The clock of another process lacks the latest time of a thread that still runs.
+		_ = unix.Nanosleep(&unix.Timespec{Nsec: 50_000}, nil) // a signal only shortens the pause
+	}
 	spent := m.clock() - before - time.Duration(m.idle*float64(time.Since(began)))
 	return max(spent, 100*time.Nanosecond), err
 }

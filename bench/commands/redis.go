@@ -91,10 +91,7 @@ type sender struct {
 }
 
 func (s *sender) load(n int) error {
-	v := newValues(n)
-	if s.group.inBytes() {
-		v.named["text"] = string(randomBytes(n))
-	}
+	v := s.group.newValues(n)
 	s.named = v.named
 	if _, err := s.conn.send([]string{"FLUSHALL"}); err != nil {
 		return err

@@ -16,9 +16,13 @@ const worstTarget, largeTarget, smallTarget = 30, 5.0, 3.5
 const method = `## Method
 
 %v
-- %s, with ` + "`appendonly yes` and `appendfsync everysec`" + `. Each server is one node on loopback. Raftcask syncs each write.
+- %s, with ` + "`appendonly yes` and `appendfsync everysec`" + `.
+- %s.
+- Each server is one node on loopback. Raftcask and etcd sync each write.
 - A time is the processor time of the server for one call, in µs, less what the server uses when it is idle. It is the median of up to %d
-  samples. A sample of the Redis protocol is a pipeline of up to %d commands. Work that a server puts off, such as merges, does not count.
+  samples. A sample of the Redis protocol is a pipeline of up to %d commands; the calls of other APIs are sent one by one. Work that a server
+  puts off, such as merges, does not count.
+- For Consul's API, the SDK and the command line, the time of the client counts too. The engine runs in the benchmark's process, without syncs.
 - The calls in one row undo each other, so that the data keeps its size, and the row has their mean. A call that cannot be undone gets new data
   each time, and is sent alone. [rows.txt](../commands/rows.txt) has the commands.
 - *Logged* is the number of bytes that raftcask logs for a call that is sent alone.
@@ -26,6 +30,26 @@ const method = `## Method
   growth divided by that of the data.
 
 `
+
+// results has the rows of each part of the benchmark.
+type results struct{ commands, etcd, clients, engine []row }
+
+func (r results) page(about string, withBefore bool) string {
+	besideRedis, withoutRedis := byPeer(r.commands)
+	besideEtcd, withoutEtcd := byPeer(r.etcd)
+	p := &report{withBefore: withBefore}
+	p.WriteString("# The cost of each command\n\n")
+	p.summary(besideRedis)
+	p.WriteString(about)
+	p.comparison("Commands beside Redis", "Redis", besideRedis)
+	p.growth("Commands that this Redis lacks", withoutRedis)
+	p.comparison("etcd's API beside etcd", "etcd", besideEtcd)
+	p.growth("etcd's API", withoutEtcd)
+	p.growth("Consul's API, the SDK and the command line", r.clients)
+	p.withBefore = false // the engine is that of this checkout
+	p.table("The engine", nil, r.engine, row.excessGrowth, func([roles]cost) string { return "" })
+	return strings.TrimSuffix(p.String(), "\n")
+}
 
 // report is the page of results.
 type report struct {
@@ -75,13 +99,13 @@ func (p *report) table(title string, columns []string, rows []row, badness func(
 	if p.withBefore {
 		columns = append(columns, "before")
 	}
-	further := strings.Join(columns, " | ")
-	fmt.Fprintf(p, "## %s\n\n| row | sizes | small, µs | %s | large, µs | %s | growth |\n|---|---|%s\n",
+	further := strings.Join(append([]string{"µs"}, columns...), " | ")
+	fmt.Fprintf(p, "## %s\n\n| row | sizes | small, %s | large, %s | growth |\n|---|---|%s\n",
 		title, further, further, strings.Repeat("--:|", 2*len(columns)+3))
 	for _, r := range slices.SortedStableFunc(slices.Values(rows), func(a, b row) int { return cmp.Compare(badness(b), badness(a)) }) {
 		fmt.Fprintf(p, "| %s | %d, %d %s |", r.name, r.sizes.small, r.sizes.large, r.sizes.unit)
 		for _, costs := range [][roles]cost{r.small, r.large} {
-			fmt.Fprintf(p, " %.1f |%s%s", costs[ours].micros, cells(costs), p.beforeCell(costs[before]))
+			fmt.Fprintf(p, " %.1f |%s%s", costs[ours].micros, cells(costs), p.beforeCell(costs[earlier]))
 		}
 		fmt.Fprintf(p, " %.1f |\n", r.growth())
 	}

@@ -16,9 +16,9 @@ import (
 type role int
 
 const (
-	ours   role = iota
-	peer        // Redis or etcd
-	before      // an earlier build
+	ours    role = iota
+	peer         // Redis or etcd
+	earlier      // an earlier build
 	roles
 )
 
@@ -66,7 +66,7 @@ func (s *sweep) measureGroup(ctx context.Context, group sizes, rows []row, subje
 				continue
 			}
 			if !loaded || group.inBytes() {
-				if err := load(subjects, n); err != nil {
+				if err := loadAll(subjects, n); err != nil {
 					return nil, fmt.Errorf("make the data of %s: %w", group.name, err)
 				}
 				loaded = true
@@ -80,7 +80,7 @@ func (s *sweep) measureGroup(ctx context.Context, group sizes, rows []row, subje
 	return slices.DeleteFunc(rows, func(r row) bool { return r.small[ours] == cost{} || r.large[ours] == cost{} }), nil
 }
 
-func load(subjects []subject, n int) error {
+func loadAll(subjects []subject, n int) error {
 	for _, subject := range subjects {
 		spent, err := subject.meter.time(func() error { return subject.load(n) })
 		if err != nil {
@@ -105,7 +105,7 @@ func (s *sweep) measureRow(r *row, index, n int, subjects []subject) {
 		}
 		c, err := subject.meter.measure(w)
 		// An earlier build may refuse what this one does.
-		if err != nil && subject.role != before {
+		if err != nil && subject.role != earlier {
 			name := [roles]string{ours: "raftcask", peer: "its peer"}[subject.role]
 			s.failures = append(s.failures, fmt.Errorf("%s, with %d %s, on %s: %w", r.name, n, r.sizes.unit, name, err))
 		}
@@ -138,7 +138,7 @@ func (s *sweep) withServers(ctx context.Context, peerSetup testbed.Options, use 
 	// A snapshot would shorten the log, and start merges.
 	flags := []string{"--snapshot-bytes", "64GiB"}
 	var servers []server
-	for i, setup := range [roles]testbed.Options{ours: {Bin: s.Bin, Flags: flags}, peer: peerSetup, before: {Bin: s.before, Flags: flags}} {
+	for i, setup := range [roles]testbed.Options{ours: {Bin: s.Bin, Flags: flags}, peer: peerSetup, earlier: {Bin: s.before, Flags: flags}} {
 		if setup.Bin == "" {
 			continue
 		}

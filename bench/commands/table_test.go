@@ -9,35 +9,53 @@ import (
 	"github.com/raftcask/raftcask/internal/command"
 )
 
-// withoutRow has the commands on data that rows.txt need not have, each with its reason.
+// withoutRow has the commands on data that cannot have a row, each with its reason.
 var withoutRow = map[string]string{
 	"script|kill":   "it fails unless a script runs",
 	"function|kill": "it fails unless a function runs",
+	"etcd|import":   "it begins an import, and shuts etcd's clients out",
 }
 
-// carriers are the commands that carry the calls of another API, which have their own rows.
-var carriers = []string{"consul", "etcd"}
+// rowsInGo has the commands that rows.txt lacks, each with a row that sends it.
+var rowsInGo = map[string]string{
+	"consul|get":      "Consul keys GET",
+	"consul|read":     "Consul keys txn that reads",
+	"consul|write":    "Consul keys PUT with cas, refused",
+	"consul|prune":    "Consul keys txn that writes",
+	"consul|grant":    "Consul sessions create",
+	"consul|session":  "Consul sessions info",
+	"consul|sessions": "Consul sessions list of all",
+	"etcd|read":       "etcd keys Range of one",
+	"etcd|scan":       "etcd keys Range of 10",
+	"etcd|write":      "etcd keys Put",
+	"etcd|prune":      "etcd keys DeleteRange of a prefix",
+	"etcd|compact":    "etcd keys Compact after a Put",
+	"etcd|info":       "ETCD INFO",
+	"etcd|get":        "ETCD GET",
+	"etcd|keys":       "ETCD KEYS of 10",
+}
 
 func TestEveryCommandOnDataHasARow(t *testing.T) {
 	groups, err := readTable(rowsText)
 	if err != nil {
 		t.Fatal(err)
 	}
-	measured := map[*command.Spec]bool{}
+	measured := map[string]bool{}
 	for _, g := range groups {
 		for _, r := range g.rows {
 			for _, args := range r.commands() {
-				measured[specOf(t, args)] = true
+				measured[specOf(t, args).Name] = true
 			}
 		}
 	}
+	inGo := slices.Concat(emptyRows(etcdGroups), emptyRows(userGroups))
+	for name, rowName := range rowsInGo {
+		measured[name] = slices.ContainsFunc(inGo, func(r row) bool { return r.name == rowName })
+	}
 	for _, top := range command.All() {
-		if slices.Contains(carriers, top.Name) {
-			continue
-		}
 		for _, spec := range append([]*command.Spec{top}, top.Subs...) {
-			if spec.Class.Data() && !measured[spec] && withoutRow[spec.Name] == "" {
-				t.Errorf("%s has no row in bench/commands/rows.txt", strings.ToUpper(spec.Name))
+			if spec.Class.Data() && !measured[spec.Name] && withoutRow[spec.Name] == "" {
+				t.Errorf("%s has no row: add one to bench/commands/rows.txt", strings.ToUpper(spec.Name))
 			}
 		}
 	}
@@ -65,14 +83,16 @@ func TestRowsHaveDifferentNames(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	seen := map[string]bool{}
+	rows := slices.Concat(emptyRows(etcdGroups), emptyRows(userGroups), emptyRows(engineGroups))
 	for _, g := range groups {
-		for _, r := range g.rows {
-			if seen[r.name] {
-				t.Errorf("two rows are named %q", r.name)
-			}
-			seen[r.name] = true
+		rows = append(rows, g.emptyRows()...)
+	}
+	seen := map[string]bool{}
+	for _, r := range rows {
+		if seen[r.name] {
+			t.Errorf("two rows are named %q", r.name)
 		}
+		seen[r.name] = true
 	}
 }
 

@@ -71,6 +71,17 @@ func newValues(n int) *values {
 	return v
 }
 
+// newValues adds {text} if the sizes are in bytes.
+func (s sizes) newValues(n int) *values {
+	v := newValues(n)
+	if s.inBytes() {
+		v.named["text"] = string(randomBytes(n))
+	}
+	return v
+}
+
+func (v *values) text() string { return v.named["text"] }
+
 // advance goes to the next step.
 func (v *values) advance() {
 	v.step++

@@ -103,12 +103,15 @@ func (n *Node) Metric(name string) (value float64) {
 // Addr returns EtcdAddr for etcd, and RespAddr for the other systems.
 func (n *Node) Addr() string { return cmp.Or(n.RespAddr, n.EtcdAddr) }
 
+// URL returns the address of the node's HTTP server.
+func (n *Node) URL() string { return n.url(n.httpAddr) }
+
 // Get returns a page of the node's HTTP server.
 func (n *Node) Get(path string) (string, error) {
 	e := n.Admin(n.httpAddr)
 	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return e.connect(ctx, addr) }
 	client := http.Client{Timeout: requestTimeout, Transport: &http.Transport{DialContext: dial, TLSClientConfig: e.TLS, DisableKeepAlives: true}}
-	response, err := client.Get(n.url(n.httpAddr) + path)
+	response, err := client.Get(n.URL() + path)
 	if err != nil {
 		return "", err
 	}
