@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -19,7 +20,10 @@ var bootID = sync.OnceValue(func() string {
 // suspended. boot identifies its last start, and is empty if the system does not provide it.
 func machineUptime() (boot string, uptime time.Duration) {
 	var t unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &t); err != nil {
+	// The proposer asks for each entry. unix.ClockGettime would wake the runtime's monitor thread,
+	// although this call never blocks.
+	_, _, errno := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&t)), 0)
+	if errno != 0 {
 		return "", 0
 	}
 	return bootID(), time.Duration(t.Nano())
