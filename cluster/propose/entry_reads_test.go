@@ -146,6 +146,69 @@ func TestConfirmedReadShowsNoWriteThatIsThenLost(t *testing.T) {
 	})
 }
 
+// asClient returns an operation that runs a command as the executor does.
+func asClient(text string) func(*Tx, int) {
+	return func(tx *Tx, _ int) { tx.Attempt(func() { lines(text)(tx) }) }
+}
+
+func TestWriteThatChangesNothingNeedsAMajorityButNoEntry(t *testing.T) {
+	for _, text := range []string{"SET k w NX", "RPOP empty", "DEL absent", "SADD s m", "INCR k"} {
+		for leads, want := range map[bool]error{true: nil, false: ErrNotLeader} {
+			vtime.Test(t, func(t *testing.T) {
+				p, r, asked := votingProposer(t, engine.HasRoom)
+				mustAll(t, do(p, put(string(keyspace.Level), "2")))
+				mustAll(t, do(p, asClient("SET k v; SADD s m")))
+				last := r.store.LastIndex()
+				write := do(p, asClient(text))
+				synctest.Wait()
+				if r.store.LastIndex() != last {
+					t.Fatalf("%s has logged an entry", text)
+				}
+				wantNoAnswerYet(t, write)
+				majority := <-asked
+				majority <- leads
+				if err := <-write; !errors.Is(err, want) {
+					t.Errorf("%s got %v, want %v", text, err, want)
+				}
+			})
+		}
+	}
+}
+
+func TestRefusedLockWaitsForTheWriteThatHoldsIt(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		p, r, asked := votingProposer(t, engine.HasRoom)
+		r.setHold(true)
+		do(p, asClient("SET lock a NX"))
+		r.awaitEntry()
+		p.NoteStored()
+		refused := do(p, asClient("SET lock b NX"))
+		majority := <-asked
+		majority <- true
+		wantNoAnswerYet(t, refused)
+		r.release(engine.ErrNoSpace)
+		if err := <-refused; !errors.Is(err, ErrNotLeader) {
+			t.Errorf("the second SET got %v", err)
+		}
+	})
+}
+
+func TestMessagesAndExpiriesAreLoggedWithoutAChangeOfTheCommand(t *testing.T) {
+	for _, text := range []string{"PUBLISH c m", "SET brief w XX"} {
+		vtime.Test(t, func(t *testing.T) {
+			p, r, _ := votingProposer(t, engine.HasRoom)
+			mustAll(t, do(p, put(string(keyspace.Level), "8")))
+			mustAll(t, do(p, asClient("SET brief v PX 1")))
+			time.Sleep(time.Second)
+			last := r.store.LastIndex()
+			mustAll(t, do(p, asClient(text)))
+			if r.store.LastIndex() != last+1 {
+				t.Errorf("%s has logged no entry", text)
+			}
+		})
+	}
+}
+
 func TestPipelineOfReadsOnFullDisksWaitsForEachConfirmation(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		p, _, asked := votingProposer(t, engine.Full)

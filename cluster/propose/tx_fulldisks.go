@@ -96,9 +96,10 @@ func (d *diskSpace) accepts(failed, oversized bool, facts diskFacts) bool {
 	return true
 }
 
-// savesEntry reports whether a client's write counts as a read if it has changed nothing. Otherwise
-// polls of empty queues, and renewals of leases or of lost locks, would use up the reserve.
-func (d *diskSpace) savesEntry() bool { return d.usesReserve() && !d.op.grows }
+// refusesAnyway reports whether the disks refuse a client's write even if it has changed nothing.
+// Any other such write counts as a read. So polls of empty queues, and renewals of leases or of lost
+// locks, take nothing from the reserve.
+func (d *diskSpace) refusesAnyway() bool { return d.isFull() || (d.usesReserve() && d.op.grows) }
 
 // entryFacts is a Tx as diskFacts.
 type entryFacts Tx

@@ -143,7 +143,7 @@ func (tx *Tx) evaluate(eval func(*Tx, int), i int, afterRead bool, entryBytes in
 	// After a read, or after a command that was taken back as slow, eval may do nothing for the
 	// rest of its request. These empty operations must not force an entry into the log.
 	skipped := !tx.op.fromClient && (afterRead || tx.entry.closed)
-	mayBeRead := env.OnlyReads || skipped || (tx.op.fromClient && tx.disks.savesEntry())
+	mayBeRead := env.OnlyReads || skipped || (tx.op.fromClient && !tx.disks.refusesAnyway())
 	result.logsTime = tx.disks.isFull() && tx.needsOnlyTime() && tx.reserveUse() == engine.ReserveLow
 	result.onlyReads = result.logsTime || (mayBeRead && tx.needsNoEntry())
 	result.refusal = tx.acceptOp(result.onlyReads, firstEffect, entryBytes)

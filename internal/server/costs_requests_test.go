@@ -53,6 +53,8 @@ var costRows = []costRow{
 	{name: "KEYS beside an expired key", before: "SET k:# v PX 1", steps: steps("KEYS k*")},
 	{name: "DELPREFIX of 3 keys", before: "MSET <3|d:#:@ v >", steps: steps("DELPREFIX d:#:")},
 	{name: "INCR with ONCE", data: steps("SET n:# 1"), steps: steps("ONCE 0123456789ab% ^ INCR n:#")},
+	{name: "SET NX that is refused", data: oneString, steps: steps("?SET k:# v NX")},
+	{name: "poll of an empty queue", steps: steps("?RPOP empty")},
 	{name: "PUBLISH", steps: steps("PUBLISH news {200}")},
 	{name: "SUBSCRIBE", steps: steps("SUBSCRIBE result:^")},
 
