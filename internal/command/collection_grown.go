@@ -6,7 +6,6 @@ package command
 
 import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/data/tree"
 	"github.com/raftcask/raftcask/internal/sys/threshold"
 )
 
@@ -73,9 +72,7 @@ func moveGrown(tx Tx) {
 // copyCollection stores the members of a collection in a new tree, under any key.
 func copyCollection(from Tx, key []byte, to Tx, newKey []byte, meta Meta) {
 	source, copied := openCollection(from, key, meta.Kind.Type()), replaceCollection(to, newKey, meta.Kind.Type())
-	copied.Fill(func(yield func(tree.Item) bool) {
-		source.Ascend(0, source.Len())(func(_ int, item tree.Item) bool { return yield(item) })
-	})
+	copied.FillFrom(source.Tree)
 	copied.Extra, copied.expireAt = source.Extra, meta.ExpireAt
 	if copied.save(); meta.Kind.Type() == keyspace.Hash {
 		adoptHash(to, newKey)

@@ -3,8 +3,11 @@ package tree
 import (
 	"bytes"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/raftcask/raftcask/internal/rig/seedtest"
 )
 
 func TestFilledTreeIsLikeOneThatHasGrown(t *testing.T) {
@@ -37,6 +40,29 @@ func TestFilledTreeIsLikeOneThatHasGrown(t *testing.T) {
 		filled.discard()
 		if filled.collectAll(); len(filled.records) > 0 {
 			t.Errorf("%+v: %d records outlast the tree", tc, len(filled.records))
+		}
+	}
+}
+
+func TestCopyHasTheLeavesThatFillMakes(t *testing.T) {
+	m, source := &model{T: t, Rand: rand.New(rand.NewPCG(seedtest.New(t), 0)), keyed: true, small: true}, newMemory()
+	for range 20 {
+		source.change(func(tree *Tree) {
+			for range 100 {
+				m.step(tree)
+			}
+		})
+		copied, filled := newMemory(), newMemory()
+		copied.change(func(tree *Tree) { tree.FillFrom(source.open()) })
+		filled.change(func(tree *Tree) { tree.Fill(slices.Values(m.items)) })
+		m.compare(copied.open(), 0, len(m.items))
+		for rank, item := range m.items {
+			if got, found := copied.open().Rank(item.Key); got != rank || !found {
+				t.Fatalf("item %d has the rank %d in the copy, and exists: %t", rank, got, found)
+			}
+		}
+		if err := copied.problems(); err != nil || copied.bytes != filled.bytes {
+			t.Fatalf("the copy has %d bytes, want %d: %v", copied.bytes, filled.bytes, err)
 		}
 	}
 }

@@ -40,8 +40,10 @@ type Holder struct {
 func (h *Holder) Add(key string, value []byte) {
 	h.id, _ = IDOfLeaf(key, value)
 	number, _ := binary.Uvarint([]byte(key[len(keyspace.NodePrefix)+idBytes:]))
-	leaf, _ := decodeNode(value)
+	d := decoder{rest: value}
+	leaf := d.entries(d.level())
 	h.children = append(h.children, child{number: number, count: leaf.count()})
+	recycle(leaf)
 }
 
 // Record returns the record of trash. At least one leaf must have been added.

@@ -17,17 +17,44 @@ func (t *Tree) Descend(from, to int) iter.Seq2[int, Item] { return t.items(from,
 
 func (t *Tree) items(from, to int, backward bool) iter.Seq2[int, Item] {
 	return func(yield func(int, Item) bool) {
-		w := t.beginWalk(from, to, backward, asWhole)
-		t.visit(t.root, 0, t.count, w, func(rank int, item Ref) bool { return yield(rank, item.Item()) })
+		t.visit(t.root, 0, t.count, t.beginWalk(from, to, backward, asWhole), func(r run) bool {
+			t.readWhole(r.leaf)
+			for k := range r.items {
+				i := r.index(k)
+				if !yield(r.first+i, r.leaf.item(i)) {
+					return false
+				}
+			}
+			return true
+		})
 	}
 }
 
 // Refs is Ascend or Descend for a caller that may not need the whole items.
 func (t *Tree) Refs(from, to int, backward bool) iter.Seq2[int, Ref] {
 	return func(yield func(int, Ref) bool) {
-		t.visit(t.root, 0, t.count, t.beginWalk(from, to, backward, inParts), yield)
+		t.visit(t.root, 0, t.count, t.beginWalk(from, to, backward, inParts), func(r run) bool {
+			for k := range r.items {
+				i := r.index(k)
+				if !yield(r.first+i, Ref{t, r.leaf, i}) {
+					return false
+				}
+			}
+			return true
+		})
 	}
 }
+
+// run is the part of a walk that is in one leaf.
+type run struct {
+	leaf             *node
+	first            int // the rank of the leaf's first item
+	items            int
+	start, direction int
+}
+
+// index returns the place of the run's item k in the leaf.
+func (r *run) index(k int) int { return r.start + k*r.direction }
 
 // walk is a visit of the ranks from … to-1.
 type walk struct {
@@ -43,32 +70,18 @@ func (t *Tree) beginWalk(from, to int, backward bool, need extent) walk {
 	return w
 }
 
-// visit yields the wanted items of a node that has the ranks first … end-1.
-func (t *Tree) visit(n *node, first, end int, w walk, yield func(int, Ref) bool) bool {
+// visit yields the runs of a node that has the ranks first … end-1.
+func (t *Tree) visit(n *node, first, end int, w walk, yield func(run) bool) bool {
 	from, to := max(w.from, first), min(w.to, end)
 	if from >= to {
 		return true
 	}
-	if n.level > 0 {
-		return t.visitChildren(n, first, end, w, yield)
-	}
-	for k := range to - from {
-		rank := from + k
-		if w.backward {
-			rank = to - 1 - k
-		}
-		if !yield(rank, Ref{t, n, rank - first}) {
-			return false
-		}
-	}
-	return true
-}
-
-func (t *Tree) visitChildren(n *node, first, end int, w walk, yield func(int, Ref) bool) bool {
-	from, to := max(w.from, first), min(w.to, end)
 	rank, direction := from, 1
 	if w.backward {
 		rank, direction = to-1, -1
+	}
+	if n.level == 0 {
+		return yield(run{leaf: n, first: first, items: to - from, start: rank - first, direction: direction})
 	}
 	i, before := n.childAt(rank - first)
 	for fetched := 0; ; i += direction {
