@@ -2,6 +2,7 @@ package keydir
 
 import (
 	"fmt"
+	"sync"
 	"testing"
 
 	"github.com/raftcask/raftcask/internal/data/keyspace"
@@ -17,13 +18,16 @@ func TestCountsAndScanSkipShardsThatTheyDoNotNeed(t *testing.T) {
 	d.Len()
 	key := []byte("new")
 	d.Put(key, Item{})
-	withOthersLocked := func(fn func()) {
+	others := func(do func(*sync.RWMutex)) {
 		for i := range d.shards {
 			if i != d.ShardOf(key) {
-				d.shards[i].mu.Lock()
-				defer d.shards[i].mu.Unlock() //nolint:revive // until fn has run
+				do(&d.shards[i].mu)
 			}
 		}
+	}
+	withOthersLocked := func(fn func()) {
+		others((*sync.RWMutex).Lock)
+		defer others((*sync.RWMutex).Unlock)
 		fn()
 	}
 	withOthersLocked(func() {
