@@ -14,6 +14,18 @@ var feedChanges = []change{
 	{"collection-at-two-snapshots", "cluster/propose TestReadOfACollectionSeesOneSnapshot", `the read answered`, edits{
 		{"cluster/propose/tx_read.go", `tx.pin = tx.store.Pin()`, `return`},
 	}},
+	// A value that is set and renewed in one transaction never reaches the log as an event.
+	{"renewal-hides-a-value", "cluster/propose TestRenewedStringStaysOneRecordWhereABodyWouldDoHarm", `the log would not have the value`, edits{
+		{"cluster/propose/tx_pieces.go", `e != nil && e.write == l.overlay.write {`, `e != nil && false {`},
+	}},
+	// A watcher that lags gets renewals without a value.
+	{"renewal-without-a-value", "tests/integration TestWatcherOfARenewedStringGetsEachValueAndNoEmptyEvent", `set s <`, edits{
+		{"internal/data/feed/read.go", `renewal && e.Value == nil {`, `renewal && false {`},
+	}},
+	// GETRANGE returns bytes that were damaged after its first read.
+	{"part-is-not-checked", "bitcask/engine TestPartOfALongValueReadsABlockAndChecksIt", `a damaged part gives`, edits{
+		{"bitcask/internal/disk/parts.go", `if intact(blocks, sums[start/blockBytes:]) {`, `if true {`},
+	}},
 	// A new leader ends leases that their holders could not renew during the election.
 	{"leases-end-with-an-election", "cluster/propose TestLeaseEndsInOneEntryAndNotRightAfterAnElection", `before its holder could renew it`, edits{
 		{"cluster/propose/expiry_leases.go", `if fresh {`, `if fresh && false {`},
