@@ -255,14 +255,8 @@ func runLTrim(tx Tx, args [][]byte) Reply {
 // matches yields the ranks of the elements that equal a value. It examines up to limit elements,
 // beginning at this end; a negative limit means all.
 func (e listEnd) matches(c *collection, value []byte, limit int64) iter.Seq[int] {
-	return func(yield func(int) bool) {
-		from, to := atEnd(limit, c.Len(), e == right)
-		for rank, item := range c.Refs(from, to, e == right) {
-			if item.Is(tree.Item{Value: value}) && !yield(rank) {
-				return
-			}
-		}
-	}
+	from, to := atEnd(limit, c.Len(), e == right)
+	return c.Matches(value, from, to, e == right)
 }
 
 func runLInsert(tx Tx, args [][]byte) Reply {

@@ -114,8 +114,8 @@ func (r Ref) Size() int {
 	return r.leaf.size
 }
 
-// Is reports whether the item equals another one.
-func (r Ref) Is(other Item) bool {
+// is reports whether the item equals another one.
+func (r Ref) is(other Item) bool {
 	if long := r.leaf.long; long != nil {
 		if r.Size() != other.size() {
 			return false

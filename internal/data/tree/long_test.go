@@ -72,8 +72,8 @@ func (m *model) compareRef(rank int, ref Ref) {
 		func() bool { return bytes.Equal(ref.KeyStart(n), want.Key[:min(n, len(want.Key))]) },
 		func() bool { return bytes.Equal(ref.Key(), want.Key) },
 		func() bool { return bytes.Equal(ref.Value(), want.Value) },
-		func() bool { return ref.Is(want) },
-		func() bool { return ref.Is(other) == same(other, want) },
+		func() bool { return ref.is(want) },
+		func() bool { return ref.is(other) == same(other, want) },
 	}
 	for _, i := range m.Perm(len(checks)) {
 		if !checks[i]() {

@@ -204,6 +204,9 @@ func (m *model) compare(t *Tree, from, to int) {
 	for rank, ref := range t.Refs(from, min(to, from+30), m.IntN(2) == 0) {
 		m.compareRef(rank, ref)
 	}
+	if from >= 0 && from < min(to, len(m.items)) && m.items[from].Key == nil {
+		m.compareMatches(t, m.items[from].Value, from, min(to, len(m.items)))
+	}
 	next, end := max(from, 0), max(min(to, len(m.items)), from, 0)
 	for rank, it := range t.Ascend(from, to) {
 		if rank != next || !same(it, m.items[rank]) || !same(it, t.At(rank)) {
@@ -221,6 +224,18 @@ func (m *model) compare(t *Tree, from, to int) {
 	}
 	if next != max(from, 0) {
 		m.Fatalf("Descend(%d, %d) ended at %d", from, to, next)
+	}
+}
+
+func (m *model) compareMatches(t *Tree, value []byte, from, to int) {
+	var want []int
+	for rank := from; rank < to; rank++ {
+		if bytes.Equal(m.items[rank].Value, value) {
+			want = append(want, rank)
+		}
+	}
+	if got := slices.Collect(t.Matches(value, from, to, false)); !slices.Equal(got, want) {
+		m.Fatalf("Matches is wrong at rank %d: %v, want %v", from, got, want)
 	}
 }
 

@@ -3,6 +3,7 @@ package tree
 // This file visits ranges of items.
 
 import (
+	"bytes"
 	"cmp"
 	"iter"
 )
@@ -37,6 +38,25 @@ func (t *Tree) Refs(from, to int, backward bool) iter.Seq2[int, Ref] {
 			for k := range r.items {
 				i := r.index(k)
 				if !yield(r.first+i, Ref{t, r.leaf, i}) {
+					return false
+				}
+			}
+			return true
+		})
+	}
+}
+
+// Matches is like Refs, but yields only the ranks of the items whose value equals the given one. The
+// tree must have no keys.
+func (t *Tree) Matches(value []byte, from, to int, backward bool) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		t.visit(t.root, 0, t.count, t.beginWalk(from, to, backward, inParts), func(r run) bool {
+			if len(r.leaf.starts) > 1 && !bytes.Contains(r.leaf.encoded, value) {
+				return true
+			}
+			for k := range r.items {
+				i := r.index(k)
+				if (Ref{t, r.leaf, i}).is(Item{Value: value}) && !yield(r.first+i) {
 					return false
 				}
 			}
