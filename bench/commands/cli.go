@@ -41,7 +41,7 @@ var cliGroups = []callGroup[*user]{
 	}},
 }
 
-// cli runs the node's own program in a temporary directory. The line may have the names of rows.txt.
+// cli runs the node's program in a temporary directory. The line may have the names of rows.txt.
 func cli(line string) action[*user] {
 	return func(u *user, v *values) error {
 		bin, err := filepath.Abs(u.server.bin)
