@@ -95,7 +95,7 @@ func (m *meter) median(w workload, step time.Duration) (float64, error) {
 	return samples.Median(), nil
 }
 
-// measureLog returns the shortest time of a step, and the bytes that one call logs. Calls in a
+// measureLog returns the shortest time of a step, and the median of what one call logs. Calls in a
 // pipeline would share an entry, which has only the last value of a key.
 func (m *meter) measureLog(w workload, first time.Duration) (step time.Duration, loggedBytes float64, err error) {
 	steps := minSamples
@@ -103,15 +103,16 @@ func (m *meter) measureLog(w workload, first time.Duration) (step time.Duration,
 		steps = 1
 	}
 	step = first
+	var logged rounds.Figures
 	for range steps {
 		spent, bytes, err := m.single(w)
 		if err != nil {
 			return 0, 0, err
 		}
 		step = min(step, spent)
-		loggedBytes += bytes
+		logged = append(logged, bytes)
 	}
-	return step, loggedBytes / float64(steps*w.calls), nil
+	return step, logged.Median() / float64(w.calls), nil
 }
 
 // single makes one step. A step of very many calls is a transaction, and is sent at once.
