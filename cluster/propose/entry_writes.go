@@ -1,10 +1,6 @@
 package propose
 
-import (
-	"strings"
-
-	"github.com/raftcask/raftcask/internal/data/keyspace"
-)
+import "github.com/raftcask/raftcask/internal/data/keyspace"
 
 // Watchers read the log, so the log must have every write that a client was told of. An effect
 // replaces an earlier one on its key only within one write, which is a command, a transaction or a
@@ -22,5 +18,5 @@ func (e *effect) replaces(old *effect) bool {
 
 // coalesces reports whether watchers need only the last of such effects in an entry.
 func (e *effect) coalesces() bool {
-	return e.kind != keyspace.String || strings.HasPrefix(e.key, keyspace.Prefix)
+	return e.kind != keyspace.String || !isClientKey(e.key)
 }

@@ -32,6 +32,7 @@ func changesOf(t *testing.T, data []byte) (words []string) {
 
 func TestEveryWriteStaysInTheLog(t *testing.T) {
 	set := func(tx *Tx, key, value string) { _ = tx.Put([]byte(key), []byte(value), 0) }
+	inDatabase3 := string(keyspace.InDatabase(3, []byte("a")))
 	for _, c := range []struct {
 		name string
 		ops  int
@@ -40,6 +41,7 @@ func TestEveryWriteStaysInTheLog(t *testing.T) {
 	}{
 		{"a write shows its last effect", 2, func(tx *Tx, i int) { set(tx, "a", "x"); set(tx, "a", fmt.Sprint(i)) }, "[a=0 a=1]"},
 		{"hidden keys have no watchers", 3, func(tx *Tx, i int) { set(tx, keyspace.Prefix+"h", fmt.Sprint(i)) }, "[h=2]"},
+		{"other databases have watchers", 2, func(tx *Tx, i int) { set(tx, inDatabase3, fmt.Sprint(i)) }, fmt.Sprintf("[%[1]s=0 %[1]s=1]", inDatabase3[len(keyspace.Prefix):])},
 		{"a failed write leaves the earlier one", 3, func(tx *Tx, i int) {
 			tx.Try(func() bool { set(tx, "a", strings.TrimPrefix(value(tx, "a"), "(none)")+fmt.Sprint(i)); return i != 1 })
 		}, "[a=0 a=02]"},

@@ -30,11 +30,6 @@ func logged(t *testing.T, p *Proposer, line string) (bytes int) {
 	return bytes
 }
 
-func isOneRecord(store *engine.Store, key string) bool {
-	it, found := store.Lookup([]byte(key))
-	return found && it.Kind == keyspace.String
-}
-
 func TestRenewalsOfALongStringDoNotLogItsValue(t *testing.T) {
 	p, r := testProposer(t, nil)
 	setLevel(t, p, keyspace.LevelBodies)
@@ -75,32 +70,35 @@ func TestAppendDoesNotLogTheWholeString(t *testing.T) {
 
 func TestRenewedStringStaysOneRecordWhereABodyWouldDoHarm(t *testing.T) {
 	value := strings.Repeat("v", 5000)
-	set, renew := callOf(0, "SET", "k", value, "EX", "900"), callOf(0, "EXPIRE", "k", "800")
+	set, renew := callOf(3, "SET", "k", value, "EX", "900"), callOf(3, "EXPIRE", "k", "800")
+	type writes [][]command.Call // of one entry
 	for name, test := range map[string]struct {
 		level       int
 		memory      int64
-		inOneWrite  bool
+		writes      writes
 		isOneRecord bool
 	}{
-		"nowhere":                          {keyspace.LevelBodies, 1 << 30, false, false},
-		"the last release could not read":  {keyspace.FloorLevel, 1 << 30, false, true},
-		"renewals would fill the memory":   {keyspace.LevelBodies, 1, false, true},
-		"the log would not have the value": {keyspace.LevelBodies, 1 << 30, true, true},
+		"nowhere":                          {keyspace.LevelBodies, 1 << 30, writes{{renew}}, false},
+		"nor in a pipeline of renewals":    {keyspace.LevelBodies, 1 << 30, writes{{set}, {renew}, {renew}}, false},
+		"the last release could not read":  {keyspace.FloorLevel, 1 << 30, writes{{renew}}, true},
+		"renewals would fill the memory":   {keyspace.LevelBodies, 1, writes{{renew}}, true},
+		"the log would not have the value": {keyspace.LevelBodies, 1 << 30, writes{{set, renew, renew}}, true},
+		"each value would get a body":      {keyspace.LevelBodies, 1 << 30, writes{{set}, {renew}}, true},
 	} {
 		p, r, memory := testProposerWithMemory(t, 1<<30)
 		setLevel(t, p, test.level)
-		mustSend(t, p, "SET", "k", value, "EX", "900")
+		mustAll(t, do(p, func(tx *Tx, _ int) { set.Run(tx, nil) }))
 		memory.limit.Store(test.memory)
-		mustAll(t, do(p, func(tx *Tx, _ int) {
+		mustAll(t, doN(p, len(test.writes), func(tx *Tx, i int) {
 			tx.Attempt(func() {
-				if test.inOneWrite {
-					set.Run(tx, nil)
+				for _, call := range test.writes[i] {
+					call.Run(tx, nil)
 				}
-				renew.Run(tx, nil)
 			})
 		}))
-		if got, ttl := isOneRecord(r.store, "k"), mustSend(t, p, "TTL", "k").Int(); got != test.isOneRecord || ttl > 801 {
-			t.Errorf("%s: one record is %t, and the key lives for %d s", name, got, ttl)
+		it, _ := r.store.Lookup(keyspace.InDatabase(3, []byte("k")))
+		if got, ttl := it.Kind == keyspace.String, it.ExpireAt-r.store.Now(); got != test.isOneRecord || ttl <= 0 || ttl > 801_000 {
+			t.Errorf("%s: one record is %t, and the key lives for %d ms", name, got, ttl)
 		}
 	}
 }
@@ -129,16 +127,21 @@ func TestGetOfARenewedStringSurvivesTheCollectionOfItsBody(t *testing.T) {
 	}
 }
 
-func TestRenewedStringKeepsItsLockOnFullDisks(t *testing.T) {
+func TestRenewedStringOfAnyDatabaseIsRenewedOnFullDisks(t *testing.T) {
 	p, _, full := testProposerOnFullDisk(t)
 	setLevel(t, p, keyspace.LevelBodies)
-	mustSend(t, p, "SET", "k", strings.Repeat("v", 5000), "EX", "900")
-	mustSend(t, p, "EXPIRE", "k", "800")
-	full.fullness.Store(int32(engine.RoomForDeletes))
-	var reply command.Reply
-	renew := callOf(0, "EXPIRE", "k", "700")
-	mustAll(t, do(p, func(tx *Tx, _ int) { tx.Attempt(func() { reply = renew.Run(tx, nil) }) }))
-	if reply.Int() != 1 {
-		t.Errorf("the renewal answers %v", reply)
+	wantOne := func(args ...string) {
+		for _, db := range []int{0, 3} {
+			var reply command.Reply
+			call := callOf(db, args...)
+			mustAll(t, do(p, func(tx *Tx, _ int) { tx.Attempt(func() { reply = call.Run(tx, nil) }) }))
+			if reply.Int() != 1 {
+				t.Errorf("%s in database %d answers %v", args[0], db, reply)
+			}
+		}
 	}
+	wantOne("MSETEX", "1", "k", strings.Repeat("v", 5000), "EX", "900")
+	wantOne("EXPIRE", "k", "800")
+	full.fullness.Store(int32(engine.RoomForDeletes))
+	wantOne("EXPIRE", "k", "700")
 }

@@ -19,9 +19,13 @@ func (tx *Tx) CheckLength(valueBytes int) error {
 	return nil
 }
 
+// MayCut has two reasons to spare a new value. A head would replace it in the log if both were of
+// one write. And a client that sends EXPIRE after each change would get a body each time.
 func (l *leading) MayCut(key []byte) bool {
-	if e, _, _ := l.overlay.find(key); e != nil && e.write == l.overlay.write {
-		return false
+	if e, _, _ := l.overlay.find(key); e != nil && e.kind == keyspace.String {
+		if e.write == l.overlay.write || !e.renews {
+			return false
+		}
 	}
 	return l.disks.hasRoom() && !l.memory.crowded()
 }

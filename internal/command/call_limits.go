@@ -105,17 +105,33 @@ func (c *Call) EffectBytesOn(view func() Tx) int {
 		return len(c.Args[len(c.Args)-1]) + max(len(c.Args)/opArgs, 1)*(tree.PieceBytes+leafBytes)
 	}
 	return c.EffectBytes(func(key []byte) int {
-		meta, _ := view().Lookup(key)
-		return meta.ValueLen
+		tx := view()
+		meta, _ := tx.Lookup(key)
+		if meta.Kind != keyspace.Pieces || c.Spec.Is(setsOnlyExpiry) {
+			return meta.ValueLen
+		}
+		length, _ := tree.StringLen(peekHead(tx, key), meta.Kind)
+		return length
 	})
+}
+
+// peekHead returns the record under a stored key, or nil if that would have to come from the disk.
+func peekHead(tx Tx, key []byte) []byte {
+	if disk := tx.Env().Disk; disk != nil {
+		return disk.Peek(key)
+	}
+	head, _, _, _ := tx.Get(key)
+	return head
 }
 
 // logsOnlyPieces reports whether a call that changes a part meets a string in pieces, or makes one
 // of a short string.
 func (c *Call) logsOnlyPieces(tx Tx) bool {
-	meta, _ := tx.Lookup(keyspace.InDatabase(c.DB, c.Args[1]))
+	key := keyspace.InDatabase(c.DB, c.Args[1])
+	meta, _ := tx.Lookup(key)
 	if meta.Kind == keyspace.Pieces {
-		return true
+		_, hasBody := tree.BodyOf(peekHead(tx, key))
+		return !hasBody
 	}
 	return meta.ValueLen < threshold.Bytes(cutAtBytes) && c.Spec.reach.of(c.Args) >= int64(threshold.Bytes(cutAtBytes))
 }

@@ -12,11 +12,11 @@ import (
 )
 
 var expireRows = []*Spec{
-	row("expire", -3, Write, writeFast, oneKey(updates|logged), "generic", "1.0.0", "key seconds [NX|XX|GT|LT]", "Let a key expire in seconds.", expireIn(inSeconds, true)),
-	row("pexpire", -3, Write, writeFast, oneKey(updates|logged), "generic", "2.6.0", "key milliseconds [NX|XX|GT|LT]", "Let a key expire in milliseconds.", expireIn(inMillis, true)),
-	row("expireat", -3, Write, writeFast, oneKey(updates|logged), "generic", "1.2.0", "key unix-time-seconds [NX|XX|GT|LT]", "Let a key expire at a Unix time in seconds.", expireIn(inSeconds, false)),
-	row("pexpireat", -3, Write, writeFast, oneKey(updates|logged), "generic", "2.6.0", "key unix-time-milliseconds [NX|XX|GT|LT]", "Let a key expire at a Unix time in milliseconds.", expireIn(inMillis, false)),
-	row("persist", 2, Write, writeFast, oneKey(updates|logged), "generic", "2.2.0", "key", "Remove the expiry of a key, and take the key out of its lease.", runPersist),
+	row("expire", -3, Write, writeFast, oneKey(updates|logged), "generic", "1.0.0", "key seconds [NX|XX|GT|LT]", "Let a key expire in seconds.", expireIn(inSeconds, true), setsOnlyExpiry),
+	row("pexpire", -3, Write, writeFast, oneKey(updates|logged), "generic", "2.6.0", "key milliseconds [NX|XX|GT|LT]", "Let a key expire in milliseconds.", expireIn(inMillis, true), setsOnlyExpiry),
+	row("expireat", -3, Write, writeFast, oneKey(updates|logged), "generic", "1.2.0", "key unix-time-seconds [NX|XX|GT|LT]", "Let a key expire at a Unix time in seconds.", expireIn(inSeconds, false), setsOnlyExpiry),
+	row("pexpireat", -3, Write, writeFast, oneKey(updates|logged), "generic", "2.6.0", "key unix-time-milliseconds [NX|XX|GT|LT]", "Let a key expire at a Unix time in milliseconds.", expireIn(inMillis, false), setsOnlyExpiry),
+	row("persist", 2, Write, writeFast, oneKey(updates|logged), "generic", "2.2.0", "key", "Remove the expiry of a key, and take the key out of its lease.", runPersist, setsOnlyExpiry),
 	row("ttl", 2, Read, readFast, oneKey(reads), "generic", "1.0.0", "key", "Tell in how many seconds a key expires.", timeLeft(inSeconds, true)),
 	row("pttl", 2, Read, readFast, oneKey(reads), "generic", "2.6.0", "key", "Tell in how many milliseconds a key expires.", timeLeft(inMillis, true)),
 	row("expiretime", 2, Read, readFast, oneKey(reads), "generic", "7.0.0", "key", "Return the Unix time in seconds at which a key expires.", timeLeft(inSeconds, false)),
@@ -83,7 +83,7 @@ func setExpiry(tx Tx, key []byte, expireAt int64) Reply {
 // renew stores a record again, with another expiry.
 func renew(tx Tx, key, record []byte, expireAt int64, kind keyspace.Kind) {
 	// Redisson's locks are hashes. Their renewals must not count as growth on full disks.
-	if leader := tx.Env().Leader; leader != nil && kind.Collection() && leader.MayRenew(key) {
+	if leader := tx.Env().Leader; leader != nil && kind.Collection() && leader.MayRenew(storedKey(tx, key)) {
 		writeKind(tx, key, record, expireAt, kind)
 		return
 	}

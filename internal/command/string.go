@@ -19,7 +19,7 @@ var stringRows = []*Spec{
 	row("set", -3, Write, grow, oneKeyBy(setAccess), "string", "1.0.0", "key value [NX|XX|IFEQ comparison-value|IFNE comparison-value|IFREV revision] [GET] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL] [LEASE id]", "Write the value of a key.", runSet, differs("IFREV and LEASE are new, and IFDEQ and IFDNE are missing.")),
 	row("getset", 3, Write, growFast, oneKey(changes|creates), "string", "1.0.0", "key value", "Write a value and return the old one.", runGetSet, ReturnsValues),
 	row("getdel", 2, Write, writeFast, oneKey(takes), "string", "6.2.0", "key", "Return a value and delete its key.", runGetDel, ReturnsValues),
-	row("getex", -2, Write, writeFast, oneKey(changes|logged), "string", "6.2.0", "key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST]", "Return a value and change its expiry.", runGetEX, ReturnsValues),
+	row("getex", -2, Write, writeFast, oneKey(changes|logged), "string", "6.2.0", "key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST]", "Return a value and change its expiry.", runGetEX, ReturnsValues, setsOnlyExpiry),
 	row("setex", 4, Write, grow, oneKey(overwrites), "string", "2.0.0", "key seconds value", "Write a value that expires in seconds.", setWithTTL(expiryEX)),
 	row("psetex", 4, Write, grow, oneKey(overwrites), "string", "2.6.0", "key milliseconds value", "Write a value that expires in milliseconds.", setWithTTL(expiryPX)),
 	row("setnx", 3, Write, growFast, oneKey(inserts), "string", "1.0.0", "key value", "Write a value if the key does not exist.", runMSetNX),

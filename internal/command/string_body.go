@@ -23,7 +23,7 @@ func renewShortly(tx Tx, key, record []byte, meta Meta, expireAt int64) (stored 
 	if meta.ExpireAt == 0 || !longValue && !longHead {
 		return false
 	}
-	if leader := tx.Env().Leader; leader != nil && !leader.MayCut(key) {
+	if leader := tx.Env().Leader; leader != nil && !leader.MayCut(storedKey(tx, key)) {
 		return false
 	}
 	var c *collection

@@ -272,3 +272,13 @@ func TestStringWithoutItsBodyIsDamagedAndCanBeDeleted(t *testing.T) {
 		t.Errorf("DEL answers %v", reply)
 	}
 }
+
+// TestCopyOfARenewedStringCountsAsALargeWrite: otherwise small writes would wait behind many.
+func TestCopyOfARenewedStringCountsAsALargeWrite(t *testing.T) {
+	s := newScaleWith(t, strings.Repeat("x", 1_000_000), forms["a body"])
+	for line, large := range map[string]bool{"RENAME k l": true, "COPY k l": true, "APPEND k x": true, "EXPIRE k 9": false, "GETEX k EX 9": false} {
+		if estimate := callOf(strings.Fields(line)...).EffectBytesOn(func() command.Tx { return s }); (estimate >= 1_000_000) != large {
+			t.Errorf("%s is expected to log %d bytes", line, estimate)
+		}
+	}
+}

@@ -54,6 +54,8 @@ const (
 	ownRecords
 	// cutsStrings means that the command keeps a long string in pieces.
 	cutsStrings
+	// setsOnlyExpiry means that the command logs no more of a string than its own record.
+	setsOnlyExpiry
 	// takenWhenFull means that Redis runs the command at its limit on memory: it writes, runs no
 	// code of a client, and lacks the flag denyoom.
 	takenWhenFull

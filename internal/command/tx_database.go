@@ -47,6 +47,9 @@ func checkKeyFits(tx Tx, key []byte) {
 // databaseOf returns the number of the database that tx shows.
 func databaseOf(tx Tx) int { return tx.Database() }
 
+// storedKey returns a client's key as the store has it.
+func storedKey(tx Tx, key []byte) []byte { return keyspace.InDatabase(databaseOf(tx), key) }
+
 func (d *database) stored(key []byte) []byte {
 	if keyspace.Reserved(key) {
 		return key

@@ -16,7 +16,7 @@ var feedChanges = []change{
 	}},
 	// A value that is set and renewed in one transaction never reaches the log as an event.
 	{"renewal-hides-a-value", "cluster/propose TestRenewedStringStaysOneRecordWhereABodyWouldDoHarm", `the log would not have the value`, edits{
-		{"cluster/propose/tx_pieces.go", `e != nil && e.write == l.overlay.write {`, `e != nil && false {`},
+		{"cluster/propose/tx_pieces.go", `e.write == l.overlay.write || !e.renews {`, `!e.renews {`},
 	}},
 	// A watcher that lags gets renewals without a value.
 	{"renewal-without-a-value", "tests/integration TestWatcherOfARenewedStringGetsEachValueAndNoEmptyEvent", `set s <`, edits{
