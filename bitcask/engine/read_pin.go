@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/raftcask/raftcask/bitcask/internal/disk"
 	"github.com/raftcask/raftcask/bitcask/internal/keydir"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 )
@@ -89,15 +90,25 @@ func (p *Pin) Lookup(key []byte) (Item, bool) {
 
 // Read is Store.Read at the moment of the pin.
 func (p *Pin) Read(key []byte, maxBytes int) ([]byte, Item, error) {
-	return p.read(key, maxBytes, 0, math.MaxInt)
+	return p.ReadInto(key, maxBytes, nil)
+}
+
+// ReadInto is Read, but appends the value to buf.
+func (p *Pin) ReadInto(key []byte, maxBytes int, buf []byte) ([]byte, Item, error) {
+	return p.read(key, maxBytes, func(seg *disk.Segment, at keydir.Item) ([]byte, error) {
+		return p.store.visible.cache.Value(seg, at.Offset, at.Size, at.ExpireAt, key, buf, p.Waiter)
+	})
 }
 
 // ReadPart is Store.ReadPart at the moment of the pin.
 func (p *Pin) ReadPart(key []byte, from, to int) ([]byte, Item, error) {
-	return p.read(key, math.MaxInt, from, to)
+	return p.read(key, math.MaxInt, func(seg *disk.Segment, at keydir.Item) ([]byte, error) {
+		return p.store.visible.cache.Part(seg, at.Offset, at.Size, at.ExpireAt, key, from, to, p.Waiter)
+	})
 }
 
-func (p *Pin) read(key []byte, maxBytes, from, to int) ([]byte, Item, error) {
+// read finds the record of a key, and calls readRecord for it.
+func (p *Pin) read(key []byte, maxBytes int, readRecord func(*disk.Segment, keydir.Item) ([]byte, error)) ([]byte, Item, error) {
 	s := p.store
 	l := s.visible.readers.enter() // keeps a segment open that a merge replaces meanwhile
 	defer l.leave()
@@ -114,7 +125,7 @@ func (p *Pin) read(key []byte, maxBytes, from, to int) ([]byte, Item, error) {
 	if it.ValueLen > maxBytes {
 		return nil, it, ErrTooLarge
 	}
-	value, err := s.visible.cache.Part(place.segment.Segment, place.item.Offset, place.item.Size, place.item.ExpireAt, key, from, to, p.Waiter)
+	value, err := readRecord(place.segment.Segment, place.item)
 	if err != nil {
 		return nil, it, fmt.Errorf("bitcask: read at entry %d: %w", p.Index, err)
 	}

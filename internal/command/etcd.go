@@ -12,8 +12,6 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/internal/data/mvcc"
-	"github.com/raftcask/raftcask/internal/data/txenv"
-	"github.com/raftcask/raftcask/internal/sys/buffer"
 	"github.com/raftcask/raftcask/internal/sys/headroom"
 )
 
@@ -137,12 +135,8 @@ func runEtcd(tx Tx, s *Spec, args [][]byte) Reply {
 	if r.Verb == mvcc.Sweep {
 		claimOf(tx).Raise(headroom.Collector)
 	}
-	if disk, reads := tx.Env().Disk.(txenv.ReadDisk); reads && s.Name == "etcd|scan" {
-		// The reply is a copy, made by Encode. So the values of a list need not become garbage.
-		arena := new(buffer.Arena)
-		disk.SetArena(arena)
-		defer arena.Free()
-		defer disk.SetArena(nil)
+	if s.Name == "etcd|scan" { // the reply is a copy, made by Encode
+		defer borrowValues(tx)()
 	}
 	result, err := mvcc.Run(etcdRecords{tx}, r, user)
 	must(err)

@@ -139,10 +139,13 @@ func (s *openedString) readUsing(scratch []byte, from, to int64) []byte {
 }
 
 // windows yields the bytes from … to-1, which must exist, in parts. Each is valid until the next.
-// The parts grow, so that a search reads little beyond its answer.
+// The parts grow, so that a search reads little beyond its answer. Afterwards s is of no use.
 func (s *openedString) windows(from, to int64) iter.Seq[[]byte] {
 	const mostBytes = 32 << 10
 	return func(yield func([]byte) bool) {
+		if to-from > mostBytes {
+			defer borrowValues(s.tx)()
+		}
 		var scratch []byte
 		for at, size := from, int64(tree.PieceBytes); at < to; size = min(4*size, mostBytes) {
 			end := min(at/tree.PieceBytes*tree.PieceBytes+size, to)

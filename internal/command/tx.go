@@ -9,6 +9,7 @@ import (
 	"github.com/raftcask/raftcask/internal/data/receipt"
 	"github.com/raftcask/raftcask/internal/data/tree"
 	"github.com/raftcask/raftcask/internal/data/txenv"
+	"github.com/raftcask/raftcask/internal/sys/buffer"
 )
 
 // Meta is what is known about a key without reading its value.
@@ -198,6 +199,21 @@ func CountEach(tx Tx, keys [][]byte) (int, error) {
 		}
 	}
 	return n, nil
+}
+
+// borrowValues is for a command whose reply refers to nothing that it reads. Until it calls end, a
+// transaction that only reads uses memory again for the values, so that they do not become garbage.
+func borrowValues(tx Tx) (end func()) {
+	disk, reads := tx.Env().Disk.(txenv.ReadDisk)
+	if !reads {
+		return func() {}
+	}
+	arena := new(buffer.Arena)
+	disk.SetArena(arena)
+	return func() {
+		disk.SetArena(nil)
+		arena.Free()
+	}
 }
 
 // checkLength returns the error of Put if no value may be this long.
