@@ -7,6 +7,7 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/data/refusal"
 	"github.com/raftcask/raftcask/internal/data/tree"
+	"github.com/raftcask/raftcask/internal/data/txenv"
 	"github.com/raftcask/raftcask/internal/sys/threshold"
 )
 
@@ -115,10 +116,12 @@ func (c *Call) EffectBytesOn(view func() Tx) int {
 	})
 }
 
-// peekHead returns the record under a stored key, or nil if that would have to come from the disk.
+// peekHead returns the record under a stored key, or nil instead of waiting for a cold disk.
 func peekHead(tx Tx, key []byte) []byte {
-	if disk := tx.Env().Disk; disk != nil {
-		return disk.Peek(key)
+	if disk, ok := tx.Env().Disk.(txenv.ReadDisk); ok && disk.Cold() {
+		if _, cached := disk.Probe(key); !cached {
+			return nil
+		}
 	}
 	head, _, _, _ := tx.Get(key)
 	return head

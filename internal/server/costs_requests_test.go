@@ -95,7 +95,7 @@ var costRows = []costRow{
 	{name: "session: SET and EXPIRE", data: oneString, steps: steps("SET k:# {200};EXPIRE k:# 9999")},
 	{name: "session: DEL and HSET", data: steps("HSET s:# cart {200}"), steps: steps("MULTI;DEL s:#;HSET s:# cart {200};EXEC")},
 	{name: "session: HGETALL and EXPIRE", data: steps("HSET s:# cart {200}"), steps: steps("HGETALL s:#;PEXPIRE s:# 9999999")},
-	{name: "session: renew 20 KB", data: steps("SET k:# {20000} EX 9999;EXPIRE k:# 9999"), steps: steps("EXPIRE k:# 9998"), heavy: true},
+	{name: "session: renew 20 KB", data: steps("SET k:# {20000} EX 9999;EXPIRE k:# 9999;EXPIRE k:# 9999"), steps: steps("EXPIRE k:# 9998"), heavy: true},
 	{name: "APPEND to 20 KB", data: steps("SET k:# {20000};APPEND k:# x"), steps: steps("APPEND k:# {40}"), heavy: true},
 	{name: "rate limit: INCR and EXPIRE", data: steps("SET n:# 1"), steps: steps("MULTI;INCR n:#;EXPIRE n:# 9999;EXEC")},
 	{name: "rate limit: script", data: steps("DEL window:#;ZADD window:# 1 a 2 b"), steps: steps(windowScript)},
