@@ -136,7 +136,8 @@ func runEtcd(tx Tx, s *Spec, args [][]byte) Reply {
 		claimOf(tx).Raise(headroom.Collector)
 	}
 	if s.Name == "etcd|scan" { // the reply is a copy, made by Encode
-		defer borrowValues(tx)()
+		end := borrowValues(tx)
+		defer end()
 	}
 	result, err := mvcc.Run(etcdRecords{tx}, r, user)
 	must(err)

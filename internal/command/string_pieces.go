@@ -144,7 +144,8 @@ func (s *openedString) windows(from, to int64) iter.Seq[[]byte] {
 	const mostBytes = 32 << 10
 	return func(yield func([]byte) bool) {
 		if to-from > mostBytes {
-			defer borrowValues(s.tx)()
+			end := borrowValues(s.tx)
+			defer end()
 		}
 		var scratch []byte
 		for at, size := from, int64(tree.PieceBytes); at < to; size = min(4*size, mostBytes) {
