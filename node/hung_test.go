@@ -8,9 +8,11 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/rig"
 )
 
@@ -20,6 +22,14 @@ func (d *disk) Write(line []byte) (int, error) {
 		<-d.answers
 	}
 	return len(line), nil
+}
+
+func awaitKnownLevel(t *testing.T, n *Node) {
+	t.Helper()
+	rig.Holds(t, "the feature level has risen", func() bool {
+		info, _ := n.Client().Do(testContext(t), "INFO", "raft")
+		return strings.Contains(fmt.Sprintf("%s", info), fmt.Sprint("raft_feature_level:", keyspace.KnownLevel))
+	})
 }
 
 func TestNodeWhoseDiskAndLogHangReleasesItsClients(t *testing.T) {
@@ -44,6 +54,7 @@ func TestNodeWhoseDiskAndLogHangReleasesItsClients(t *testing.T) {
 			}
 			n := start(t, cfg)
 			wantCount(t, n, 1)
+			awaitKnownLevel(t, n) // the disk must hang in an append, not in the promise of that level
 			subscriber, err := net.Dial("tcp", n.Addr("resp-addr"))
 			must(t, err)
 			defer subscriber.Close()
