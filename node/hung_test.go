@@ -2,6 +2,7 @@ package node
 
 import (
 	"bufio"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -12,8 +13,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/rig"
+	"github.com/raftcask/raftcask/internal/server/settings"
+	"github.com/raftcask/raftcask/internal/sys/vfs"
+	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
 // Write makes the disk the home of the program's log.
@@ -24,12 +29,33 @@ func (d *disk) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-func awaitKnownLevel(t *testing.T, n *Node) {
-	t.Helper()
-	rig.Holds(t, "the feature level has risen", func() bool {
-		info, _ := n.Client().Do(testContext(t), "INFO", "raft")
-		return strings.Contains(fmt.Sprintf("%s", info), fmt.Sprint("raft_feature_level:", keyspace.KnownLevel))
-	})
+func TestNodeEndsIfItsDiskHangsWhileTheLevelRises(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a disk may hang for 10 s")
+	}
+	t.Parallel()
+	cfg, answers := config(t), make(chan struct{})
+	cfg.Settings["stop-timeout"] = "1s"
+	cfg.adjust = func(o *settings.Options) {
+		o.Host.FS = simdisk.NewFaulty(vfs.OS(), func(op simdisk.Op) *simdisk.Fault {
+			if op.Kind == simdisk.OpSync && promisesKnownLevel(op.Name) {
+				<-answers
+			}
+			return nil
+		})
+	}
+	n := start(t, cfg)
+	defer func() {
+		close(answers)
+		<-n.released
+	}()
+	wantCause(t, n.Wait(testContext(t)), "the disk does not answer")
+}
+
+func promisesKnownLevel(file string) bool {
+	var id datadir.Identity
+	data, _ := os.ReadFile(file)
+	return strings.Contains(file, datadir.IdentityFile) && json.Unmarshal(data, &id) == nil && id.Format == keyspace.KnownLevel
 }
 
 func TestNodeWhoseDiskAndLogHangReleasesItsClients(t *testing.T) {
@@ -54,7 +80,6 @@ func TestNodeWhoseDiskAndLogHangReleasesItsClients(t *testing.T) {
 			}
 			n := start(t, cfg)
 			wantCount(t, n, 1)
-			awaitKnownLevel(t, n) // the disk must hang in an append, not in the promise of that level
 			subscriber, err := net.Dial("tcp", n.Addr("resp-addr"))
 			must(t, err)
 			defer subscriber.Close()

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
@@ -143,6 +144,32 @@ func TestIdentityInUseSurvivesAPowerCut(t *testing.T) {
 
 // TestNodeWhoseFirstStartFailedSurvivesAPowerCut: the first start could not sync the name of the
 // data directory. The second start succeeds, so a power cut must not take the directory.
+func TestHangingWriteOfTheIdentityHoldsUpNoReader(t *testing.T) {
+	var s *IdentityStore
+	syncs := 0
+	s = mustIdentity(t, simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
+		if s == nil || op.Kind != simdisk.OpSync {
+			return nil
+		}
+		syncs++
+		read := make(chan Identity, 1)
+		go func() { read <- s.Get() }()
+		select {
+		case id := <-read:
+			if id.Joined {
+				t.Error("a reader sees what is not on disk yet")
+			}
+		case <-time.After(time.Minute):
+			t.Error("a reader waits for the disk")
+		}
+		return nil
+	}), "a")
+	must(t, s.Update(func(id *Identity) error { id.Joined = true; return nil }))
+	if syncs == 0 || !s.Get().Joined {
+		t.Fatalf("after %d syncs, the identity is %+v", syncs, s.Get())
+	}
+}
+
 func TestNodeWhoseFirstStartFailedSurvivesAPowerCut(t *testing.T) {
 	mem, rng := simdisk.NewMem(), rand.New(rand.NewPCG(1, 2))
 	broken := simdisk.NewFaulty(mem, func(op simdisk.Op) *simdisk.Fault {
