@@ -9,6 +9,7 @@ import (
 	"crypto/sha256"
 	"iter"
 	"math"
+	"math/bits"
 	"slices"
 
 	"github.com/raftcask/raftcask/internal/command/internal/members"
@@ -189,9 +190,19 @@ func (in *combination) difference(yield func([]byte, float64) bool) {
 	first := in.operands[0]
 	small, large := in.subtrahends()
 	gone := memberSet{}
+	isGone := func(member []byte, _ float64) bool {
+		spend(in.tx, len(member))
+		return gone.has(member)
+	}
+parts:
 	for from, to := range partsOf(small) {
+		clear(gone)
 		count := stored(in.tx)
-		for _, o := range small {
+		for i, o := range small {
+			// A look at whether anything is left may read the whole part, so these get rarer.
+			if bits.OnesCount(uint(i)) == 1 && first.scan(from, to, isGone) {
+				continue parts
+			}
 			o.scan(from, to, func(member []byte, _ float64) bool {
 				in.step(member)
 				count(gone.add(member))
@@ -199,13 +210,11 @@ func (in *combination) difference(yield func([]byte, float64) bool) {
 			})
 		}
 		more := first.scan(from, to, func(member []byte, score float64) bool {
-			spend(in.tx, len(member))
-			return gone.has(member) || in.anyHas(large, member) || yield(member, score)
+			return isGone(member, score) || in.anyHas(large, member) || yield(member, score)
 		})
 		if !more {
 			return
 		}
-		clear(gone)
 	}
 }
 

@@ -67,6 +67,21 @@ func TestOperationOnManySetsTakesTimeForTheirMembersOnly(t *testing.T) {
 	}
 }
 
+func TestDifferenceReadsNoMoreSetsOnceNothingIsLeft(t *testing.T) {
+	const size, sets = 2000, 60
+	c := newObserved(t)
+	c.fill(size)
+	args := []string{"SDIFF", "s"}
+	for i := range sets {
+		args = append(args, "copy"+strconv.Itoa(i))
+		c.do("COPY", "s", args[len(args)-1])
+	}
+	tx := &stepCounter{Memory: c.Memory}
+	if reply := callOf(args...).Run(tx, nil); reply.IsErr() || len(membersOf(reply)) > 0 || tx.steps > 10*size {
+		t.Errorf("%d members after %d steps", len(membersOf(reply)), tx.steps)
+	}
+}
+
 func TestDifferenceInSeveralPartsHasTheRightMembers(t *testing.T) {
 	const n = 30_000
 	member := func(i int) string { return strings.Repeat("x", i%40) + strconv.Itoa(i) } // some are kept as hashes
