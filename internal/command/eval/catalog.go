@@ -8,6 +8,7 @@ package eval
 // The list has all that FUNCTION LIST shows, so only a call runs Lua.
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -34,7 +35,20 @@ type library struct {
 	Bytes     int        `json:"bytes"`
 	Functions []function `json:"functions"`
 
-	source string // only until the library is stored
+	source  string // only until the library is stored
+	encoded []byte // its entry in the list, if this node has written that
+}
+
+// stored returns the library as a reader of the list gets it, and with its entry.
+func (l *library) stored() (_ *library, err error) {
+	if l.encoded != nil {
+		return l, nil
+	}
+	stored := new(library)
+	if stored.encoded, err = json.Marshal(l); err != nil {
+		return nil, err
+	}
+	return stored, json.Unmarshal(stored.encoded, stored)
 }
 
 type function struct {
@@ -92,12 +106,12 @@ func (c catalog) function(name []byte) (f callable, found bool) {
 // with returns a catalog in which libraries replace those with their names. It fails if two
 // functions have one name.
 func (c catalog) with(added ...*library) (catalog, error) {
-	replaced := map[string]bool{}
+	replaced := map[*library]bool{}
 	for _, l := range added {
-		replaced[l.Name] = true
+		replaced[c.find(l.Name)] = true
 	}
-	kept := slices.DeleteFunc(slices.Clone(c.libraries), func(l *library) bool { return replaced[l.Name] })
-	next := catalog{libraries: append(kept, added...), functions: map[string]callable{}}
+	kept := slices.DeleteFunc(slices.Clone(c.libraries), func(l *library) bool { return replaced[l] })
+	next := catalog{libraries: append(kept, added...), functions: make(map[string]callable, len(c.functions)+len(added))}
 	for _, l := range next.libraries {
 		for i := range l.Functions {
 			name := strings.ToLower(l.Functions[i].Name)
@@ -111,9 +125,13 @@ func (c catalog) with(added ...*library) (catalog, error) {
 	return next, nil
 }
 
-// store replaces the libraries of the catalog by others. Only new code needs room on a full disk.
-func (c catalog) store(tx command.Tx, libraries []*library) error {
-	next, size := catalog{libraries: libraries}, 0
+// storeCatalog replaces the libraries of a catalog by others. Only new code needs room on a full disk.
+func (e *Engine) storeCatalog(tx command.Tx, c catalog, libraries []*library) error {
+	next, list, err := encode(libraries)
+	if err != nil {
+		return err
+	}
+	size := 0
 	same := func(a, b *library) bool { return b != nil && a.SHA == b.SHA }
 	var errs []error
 	for _, l := range c.libraries {
@@ -130,8 +148,7 @@ func (c catalog) store(tx command.Tx, libraries []*library) error {
 			errs = append(errs, tx.Put(l.key(), []byte(l.source), 0))
 		}
 	}
-	list, err := json.Marshal(libraries)
-	switch err := errors.Join(append(errs, err)...); {
+	switch err := errors.Join(errs...); {
 	case err != nil:
 		return err
 	case size > maxLibrariesBytes:
@@ -143,7 +160,21 @@ func (c catalog) store(tx command.Tx, libraries []*library) error {
 	case slices.EqualFunc(c.libraries, libraries, same): // workers load their library at each start
 		return nil
 	}
+	e.catalog.expect(string(list), next)
 	return tx.Write(keyspace.Libraries, list, 0, keyspace.String)
+}
+
+// encode returns the list of some libraries, and what readCatalog would make of it.
+func encode(libraries []*library) (c catalog, list []byte, err error) {
+	stored, entries := make([]*library, len(libraries)), make([][]byte, len(libraries))
+	for i, l := range libraries {
+		if stored[i], err = l.stored(); err != nil {
+			return c, nil, err
+		}
+		entries[i] = stored[i].encoded
+	}
+	c, err = c.with(stored...)
+	return c, fmt.Appendf(nil, "[%s]", bytes.Join(entries, []byte(","))), err
 }
 
 // Libraries counts the loaded libraries and their functions. It returns 0 if they cannot be read.

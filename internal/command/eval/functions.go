@@ -63,7 +63,7 @@ func (e *Engine) answerFunctions(tx command.Tx, call *command.Call, compile comp
 func failed(err error) command.Reply { return command.RaisedErr("ERR " + err.Error()) }
 
 func (f *functions) store(reply command.Reply, libraries []*library) command.Reply {
-	return applied(f.tx, reply, func() error { return f.loaded.store(f.tx, libraries) })
+	return applied(f.tx, reply, func() error { return f.storeCatalog(f.tx, f.loaded, libraries) })
 }
 
 func (f *functions) call(call *command.Call) command.Reply {

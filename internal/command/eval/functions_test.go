@@ -55,6 +55,30 @@ func TestFunctionAnswersAlikeOnEveryLeader(t *testing.T) {
 	}
 }
 
+func TestLeaderThatChangedTheLibrariesListsThemAsAnotherDoes(t *testing.T) {
+	leader, mem := newTest(shipped)
+	described := "redis.register_function{function_name='d', description='<\\255>', flags={'no-writes'}, callback=function() end}"
+	for _, change := range [][]string{
+		{"LOAD", libraryOf("b", described, "return 1")},
+		{"LOAD", libraryOf("a", "", "return 2")},
+		{"LOAD", libraryOf("c", described, "return 3")}, // refused, because d exists
+		{"LOAD", "REPLACE", libraryOf("b", "", "return 4")},
+		{"LOAD", libraryOf("c", described, "return 3")},
+		{"DELETE", "a"},
+	} {
+		do(mem, append([]string{"FUNCTION"}, change...)...)
+		own := do(mem, "FUNCTION", "LIST", "WITHCODE").String()
+		mem.Scripts = New(shipped)
+		if other := do(mem, "FUNCTION", "LIST", "WITHCODE").String(); own != other {
+			t.Errorf("after %q, the leader lists %s, and another %s", change, own, other)
+		}
+		mem.Scripts = leader
+	}
+	wantReply(t, mem, "Function not found", "FCALL", "a", "0")
+	wantReply(t, mem, "(integer) 4", "FCALL", "b", "0")
+	wantReply(t, mem, "(integer) 3", "FCALL", "c", "0")
+}
+
 func TestFunctionsKeepToTheLimitsOfScripts(t *testing.T) {
 	_, mem := newTest(Limits{Time: 50 * time.Millisecond})
 	wantReply(t, mem, "FUNCTION LOAD timeout", "FUNCTION", "LOAD", libraryOf("f", "while true do end", ""))

@@ -43,9 +43,16 @@ type parsedValue[T any] struct {
 	meaning T
 }
 
+// pending is the version of all writes that are not applied yet.
+const pending = math.MaxUint64
+
+// expect saves the next read from parsing a value that is being written. The write may still fail.
+func (p *parsed[T]) expect(value string, meaning T) {
+	p.last.Store(&parsedValue[T]{pending, value, meaning})
+}
+
 // read returns the zero T if the key is missing.
 func (p *parsed[T]) read(tx command.Tx, key []byte, parse func(value string) (T, error)) (meaning T, err error) {
-	const pending = math.MaxUint64 // the version of all writes that are not applied yet
 	meta, found := tx.Lookup(key)
 	last := p.last.Load()
 	if found && last != nil && last.version == meta.Version && meta.Version != pending {
