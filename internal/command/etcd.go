@@ -81,7 +81,7 @@ func etcdRequest(s *Spec, args [][]byte) *mvcc.Request {
 }
 
 func etcdListing(args [][]byte) *mvcc.Request {
-	r := &mvcc.Request{Span: mvcc.WithPrefix(args[2]), Query: mvcc.Query{Limit: defaultPageKeys, KeysOnly: true}}
+	r := &mvcc.Request{Span: mvcc.WithPrefix(args[2]), Query: mvcc.Query{Limit: defaultPageKeys, KeysOnly: true, Uncounted: true}}
 	for i := 3; i < len(args); i += 2 {
 		switch hasArg := i+1 < len(args); {
 		case hasArg && IsWord(args[i], "COUNT"):
