@@ -63,7 +63,7 @@ func (p *report) summary(rows []row) {
 	}
 	p.WriteString("| processor time of one node | × Redis | target | |\n|---|--:|--:|---|\n")
 	line := func(what string, figure, target float64) {
-		fmt.Fprintf(p, "| %s | **%.1f** | %.1f | %s |\n", what, figure, target, program.Verdict(figure <= target))
+		fmt.Fprintf(p, "| %s | **%.2f** | %.1f | %s |\n", what, figure, target, program.Verdict(figure <= target))
 	}
 	bound := slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return r.exempt })
 	if len(bound) > 0 {

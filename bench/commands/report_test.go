@@ -32,7 +32,7 @@ func TestReportBeginsWithTheWorstRowThatHasATarget(t *testing.T) {
 	page.summary(rows)
 	page.comparison("Commands", "Redis", rows)
 	wantInOrder(t, page.String(),
-		"SET | **40.0** | 30.0 | missed |", "large keys | **6.0** | 5.0 | missed |", "small keys | **3.0** | 3.5 | met |", "5 rows beside Redis, 1 miss",
+		"SET | **40.00** | 30.0 | missed |", "large keys | **6.00** | 5.0 | missed |", "small keys | **3.00** | 3.5 | met |", "5 rows beside Redis, 1 miss",
 		"| RENAME | 10, 1000 keys | 3.0 | 1.0 | 3.0 | 0 | 900.0 | 1.0 | 900.0 | 88 | 300.0 |", "| SET |", "| DEL |", "| GET |", "| TTL |")
 }
 
