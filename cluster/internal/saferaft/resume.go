@@ -63,22 +63,34 @@ func (p *pulse) next() <-chan struct{} {
 	return p.answered
 }
 
+// retry sends a request, and again at once if it fails within a time. raft may have used an old
+// connection (connPool) that broke when the other node or a firewall restarted.
+func retry(within func() time.Duration, send func() error) error {
+	began := time.Now()
+	err := send()
+	for tries := 0; err != nil && tries < connPool && time.Since(began) < within(); tries++ {
+		err = send()
+	}
+	return err
+}
+
+// TimeoutNow implements raft.Transport. A request that arrives twice costs one more election, so
+// only one that fails quickly is repeated.
+func (t *Transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+	within := func() time.Duration { return t.timeouts.usual }
+	return retry(within, func() error { return t.NetworkTransport.TimeoutNow(id, target, req, resp) })
+}
+
 // askVote calls the function ask, which requests a vote, and sets *term to the term in the answer.
-// If that fails, raft may have used an old connection (connPool) that broke when the other node or
-// a firewall restarted. So askVote immediately tries again. Otherwise the election would lack that
-// vote. It also asks again if a slow disk needs longer for the vote than a request may take.
+// It also asks again if a slow disk needs longer for the vote than a request may take.
 //
 // A stalled node asks for no votes, because it could not commit anything.
 func (t *Transport) askVote(term *uint64, ask func() error) error {
 	if err := t.watch.Stalled(); err != nil {
 		return err
 	}
-	began := time.Now()
-	err := ask()
-	for tries := 0; err != nil && tries < connPool && time.Since(began) < t.timeouts.usual+t.timeouts.election(); tries++ {
-		err = ask()
-	}
-	if err != nil {
+	within := func() time.Duration { return t.timeouts.usual + t.timeouts.election() }
+	if err := retry(within, ask); err != nil {
 		return err
 	}
 	return t.logs.CheckTerm(*term)

@@ -367,7 +367,7 @@ func TestSnapshotsAreSentOneAfterTheOther(t *testing.T) {
 
 // TestFirstElectionAfterARestartIsNotLost: a node was restarted. Another node kept its connections
 // to the old process. If each request for a vote used one of them and failed, there would be no
-// leader for several time-outs.
+// leader for several time-outs. A transfer to that node would fail.
 func TestFirstElectionAfterARestartIsNotLost(t *testing.T) {
 	for name, ask := range map[string]func(t *Transport) error{
 		"pre-vote": func(t *Transport) error {
@@ -375,6 +375,9 @@ func TestFirstElectionAfterARestartIsNotLost(t *testing.T) {
 		},
 		"vote": func(t *Transport) error {
 			return t.RequestVote("r", "r", &raft.RequestVoteRequest{RPCHeader: header}, &raft.RequestVoteResponse{})
+		},
+		"transfer": func(t *Transport) error {
+			return t.TimeoutNow("r", "r", &raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
