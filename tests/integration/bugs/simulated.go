@@ -53,7 +53,8 @@ func simulatedChanges() (list []change) {
 
 // simulate runs the simulation with the changes that the overlay in dir has.
 func simulate(ctx context.Context, dir, bug string, flags ...string) ([]byte, error) {
-	args := slices.Concat([]string{"run", ".", "-overlay", filepath.Join(dir, "overlay.json"), "-workers", "1", "-failfast"}, flags)
+	const unlimited = "24h" // -runs ends a search, so that a slow machine tries the same seeds
+	args := slices.Concat([]string{"run", ".", "-overlay", filepath.Join(dir, "overlay.json"), "-workers", "1", "-failfast", "-time", unlimited}, flags)
 	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Dir, cmd.Env = "tests/sim", append(os.Environ(), "RAFTCASK_BUG="+bug)
 	return cmd.CombinedOutput()
