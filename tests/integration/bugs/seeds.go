@@ -28,7 +28,7 @@ var firstSeeds = map[string]uint64{
 	"overwrite-is-growth":                   5,
 	"passed-probe-ends-no-doubt":            26,
 	"preferred-leader-hands-over":           14,
-	"read-lease-from-rounds-end":            4,
+	"read-lease-from-rounds-end":            30,
 	"receipt-hides-refusal":                 5,
 	"removal-repeats-jobs":                  38,
 	"renewal-deadline-ignored":              broad + 1,
