@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"os/exec"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -31,10 +32,11 @@ func TestLargestKeyAndValuePassEveryNode(t *testing.T) {
 	key, value := strings.Repeat("k", command.MaxKeyBytes), strings.Repeat("v", 16<<20) // the default where there is room
 	for _, n := range harness.StartCluster(t, 3).Nodes {
 		wantReply(t, n.Ask("SET", key, value), harness.OK)
-		if got := n.Ask("APPEND", key, "v"); got == nil || got == int64(len(value)+1) {
-			t.Errorf("APPEND beyond the limit: %v", got)
+		wantReply(t, n.Ask("APPEND", key, "w"), int64(len(value)+1)) // a string in chunks has a limit of its own
+		if got := fmt.Sprint(n.Ask("SETRANGE", key, strconv.Itoa(64<<20), "v")); !strings.Contains(got, "exceeds maximum allowed size") {
+			t.Errorf("SETRANGE beyond that limit: %v", got)
 		}
-		if got := n.Ask("GET", key); got != value {
+		if got := n.Ask("GET", key); got != value+"w" {
 			t.Errorf("GET returns another value: %.100v", got)
 		}
 	}
