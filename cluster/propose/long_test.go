@@ -304,7 +304,7 @@ func TestShortCommandCannotStopAllWritesForHours(t *testing.T) {
 	mustSend(t, p, "SET", "text", large[:3000])
 	for _, call := range []command.Call{
 		callOf(0, "SORT", "l", "BY", "w_*", "STORE", "l"),
-		callOf(0, "SORT", "l", "GET", "h_*->missing", "ALPHA", "STORE", "l"),
+		callOf(0, "SORT", "l", "BY", "h_*->other", "ALPHA", "STORE", "l"),
 		callOf(0, "SORT", "l", "BY", "nosort", "GET", large, "STORE", "l"),
 		callOf(0, append([]string{"SINTERSTORE", "l"}, slices.Repeat([]string{"s"}, 1000)...)...),
 		callOf(3, append([]string{"SADD", "l"}, slices.Repeat([]string{"m"}, 20_000)...)...),
