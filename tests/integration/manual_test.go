@@ -1,6 +1,9 @@
 package integration
 
 import (
+	"os"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -9,14 +12,29 @@ import (
 )
 
 // TestFirstClusterPageWorks: the page's commands make a cluster with TLS and users, which keeps
-// every file of an import while its leader is killed, and returns from a backup.
+// every file of an import while its leader is killed, and returns from a backup. No node warns
+// about a setting.
 func TestFirstClusterPageWorks(t *testing.T) {
 	t.Parallel()
 	harness.Need(t, "openssl", "version")
 	harness.Need(t, "curl", "--version")
-	wantInOrder(t, harness.RunPage(t, "first-cluster.md"),
+	dir := harness.TempDir(t)
+	wantInOrder(t, harness.RunPageIn(t, dir, "first-cluster.md"),
 		"the settings are valid", "created cluster", "can lose 1 node", "\nhello\n", "\nblue\n", "NOPERM",
 		"imported 5000 files", "can lose no node", "can lose 1 node", "holds 5002 keys", "\nblue\n", "identical")
+	aboutSettings := regexp.MustCompile(`no effect|setting|password|secret|certificate|\.yaml`)
+	for _, node := range []string{"n1", "n2", "n3"} {
+		log, err := os.ReadFile(filepath.Join(dir, "first-cluster", node+".log"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for line := range strings.Lines(string(log)) {
+			beforeStart := !strings.Contains(line, " node=") // only the settings have been read by then
+			if strings.Contains(line, "level=WARN") && (beforeStart || aboutSettings.MatchString(line)) {
+				t.Errorf("%s warns about a setting: %s", node, line)
+			}
+		}
+	}
 }
 
 // TestRangesPageWorks: the page's commands print what its comments say.

@@ -313,6 +313,38 @@ func TestOverriddenSettingIsNamed(t *testing.T) {
 	}
 }
 
+func TestTwoNamesOfOneFileOverrideNothing(t *testing.T) {
+	dir := t.TempDir()
+	t.Chdir(dir)
+	for _, err := range []error{
+		os.WriteFile("password", []byte("of-the-file"), 0o600), os.WriteFile("other", []byte("of-the-other"), 0o600), os.Symlink(".", "link"),
+	} {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, c := range []struct {
+		flag, value string
+		overrides   bool
+	}{
+		{"--password-file", filepath.Join(dir, "password"), false},
+		{"--password-file", "link/password", false},
+		{"--password-file", "other", true},
+		{"--data", "./new/", false},
+		{"--data", filepath.Join(dir, "link", "new"), false},
+		{"--data", "newer", true},
+		{"--data", "below/new", true},
+	} {
+		o, err := serveFlags(t, []string{c.flag, c.value}, nil, "password-file: password\ndata: new\n")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := len(o.Sources.Ignored) > 0; got != c.overrides {
+			t.Errorf("%s %s: the warnings are %q", c.flag, c.value, o.Warnings)
+		}
+	}
+}
+
 func TestCertificateOfAClientInTheEnvironmentIsRefused(t *testing.T) {
 	pair := certtest.Authority(t).Issue(t, "app", 0, certtest.Year, x509.ExtKeyUsageClientAuth)
 	t.Setenv("RAFTCASK_TLS_CERT", pair.Cert)

@@ -21,7 +21,7 @@ func (o *Options) noteSources(flags *pflag.FlagSet) {
 			return
 		}
 		o.Sources.Given = append(o.Sources.Given, f.Name)
-		if other := inFile.Lookup(f.Name); other != nil && other.Changed && other.Value.String() != f.Value.String() {
+		if other := inFile.Lookup(f.Name); other != nil && other.Changed && !flagset.Same(other.Value, f.Value) {
 			o.ignore(fmt.Sprintf("%s: %q in %s has no effect: a flag or a variable says %q", f.Name, other.Value, o.File, f.Value),
 				"To apply it, start the node without --"+f.Name+" and without its variable.")
 		}

@@ -9,6 +9,8 @@ import (
 	"cmp"
 	"fmt"
 	"net"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -117,7 +119,35 @@ func HostPorts(list *[]string, given *bool) pflag.Value {
 }
 
 // Path is the name of a file or a directory, in which ~ is the home directory.
-func Path(path *string) pflag.Value { return value[string]{path, "string", input.Path, asItIs} }
+func Path(path *string) pflag.Value {
+	return pathValue{value[string]{path, "string", input.Path, asItIs}}
+}
+
+type pathValue struct{ value[string] }
+
+// Same reports whether two values of a flag mean the same. Two names of one file do.
+func Same(a, b pflag.Value) bool {
+	if a.String() == b.String() {
+		return true
+	}
+	_, isPath := a.(pathValue)
+	return isPath && a.String() != "" && b.String() != "" && sameFile(a.String(), b.String())
+}
+
+// sameFile also compares files that do not exist yet, such as a new data directory.
+func sameFile(a, b string) bool {
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	if errA == nil || errB == nil {
+		return os.SameFile(infoA, infoB)
+	}
+	a, errA = filepath.Abs(a)
+	b, errB = filepath.Abs(b)
+	if errA != nil || errB != nil {
+		return false
+	}
+	return a == b || filepath.Base(a) == filepath.Base(b) && sameFile(filepath.Dir(a), filepath.Dir(b))
+}
 
 // Name is a word, without the spaces and line ends around it.
 func Name(name *string) pflag.Value {

@@ -26,8 +26,14 @@ var (
 // members, and take the Redis ports from 7379 on, and the HTTP ports from 8379 on.
 func RunPage(t testing.TB, name string, nodes ...*Node) string {
 	t.Helper()
+	return RunPageIn(t, TempDir(t), name, nodes...)
+}
+
+// RunPageIn is RunPage in a directory of the caller, who can then read what the commands have left.
+func RunPageIn(t testing.TB, dir, name string, nodes ...*Node) string {
+	t.Helper()
 	script := "export RAFTCASK_ADDR=127.0.0.1:7379\n" + PageCommands(t, name)
-	o := RunShell(t, TempDir(t), movePorts(t, script, nodes))
+	o := RunShell(t, dir, movePorts(t, script, nodes))
 	if o.Code != 0 {
 		t.Fatalf("the commands of %s: %v", name, o)
 	}
