@@ -23,7 +23,7 @@ var chaosFlags = slices.Concat(harness.SmallFiles, strings.Fields(os.Getenv("RAF
 
 // chooseCluster returns the checklist if the test's seed is odd, and otherwise nil. It also returns
 // the nodes' other flags. The certificate covers the hosts.
-func chooseCluster(t *testing.T, hosts ...string) (*harness.Checklist, []string) {
+func chooseCluster(t testing.TB, hosts ...string) (*harness.Checklist, []string) {
 	t.Helper()
 	if harness.Seed(t)%2 == 0 {
 		return nil, append([]string{"--redeliver", workload.NamedQueues}, chaosFlags...)
@@ -37,7 +37,8 @@ func chooseCluster(t *testing.T, hosts ...string) (*harness.Checklist, []string)
 // command. Then it checks that one order of all operations explains every answer, that stale reads
 // told their true age, that all replicas have the same data, that no term had two leaders, and that
 // the cluster served again soon after each fault.
-func TestChaos(t *testing.T) {
+func TestChaos(test *testing.T) {
+	t := newReporter(test)
 	rng := harness.NewRand(t)
 	checklist, flags := chooseCluster(t)
 	f := processFleet(t, 3, checklist, flags...)
@@ -64,7 +65,7 @@ const (
 // chaos is one run.
 type chaos struct {
 	*workload.Traffic
-	t        *testing.T
+	t        *reporter
 	fleet    *fleet
 	rng      *rand.Rand
 	report   *report
@@ -75,15 +76,16 @@ type chaos struct {
 
 // runChaos breaks the fleet again and again, for about the given duration. Each fault happens at
 // least once at the leader. Every violation fails the test.
-func runChaos(t *testing.T, f *fleet, rng *rand.Rand, duration time.Duration, title string) {
+func runChaos(t *reporter, f *fleet, rng *rand.Rand, duration time.Duration, title string) {
 	t.Helper()
 	f.checklist.CreateUser(t, f.addrs(), "*")
-	x := &chaos{t: t, fleet: f, rng: rng, report: newReport(title, f), sequence: f.faults}
+	t.report = newReport(title, f)
+	x := &chaos{t: t, fleet: f, rng: rng, report: t.report, sequence: f.faults}
 	o := f.workloadOptions()
 	o.Refused = x.noteDenial
 	x.Traffic = workload.Start(t, o, rng)
 	x.enter(quiet)
-	defer x.finish(t)
+	defer x.finish()
 	for deadline := time.Now().Add(duration); time.Now().Before(deadline) || len(x.sequence) > 0; {
 		workers, end := x.startWorkers(), time.Now().Add(segmentLength)
 		for time.Now().Before(end) && (time.Now().Before(deadline) || len(x.sequence) > 0) {
@@ -91,6 +93,7 @@ func runChaos(t *testing.T, f *fleet, rng *rand.Rand, duration time.Duration, ti
 		}
 		x.checkpoint(workers)
 	}
+	x.report.complete = true
 }
 
 // noteDenial notes a refusal that denies the user's login or rights. No fault excuses that, because
@@ -199,9 +202,9 @@ func (x *chaos) checkTrees() {
 	}
 }
 
-// finish ends the run, however it went, and writes the report.
-func (x *chaos) finish(t *testing.T) {
-	t.Helper()
+// finish ends the run, however it went, and fails the test for each violation.
+func (x *chaos) finish() {
+	x.t.Helper()
 	x.report.end(x.Finish())
 	if denial := x.denial.Load(); denial != nil {
 		x.report.violate(*denial)
@@ -209,8 +212,10 @@ func (x *chaos) finish(t *testing.T) {
 	for _, name := range x.fleet.exited {
 		x.report.violate(fmt.Errorf("%s ended by itself", name))
 	}
-	if !t.Failed() { // a failed run may have been too short
+	if !x.t.Failed() { // a failed run may have been too short
 		x.report.checkRates()
 	}
-	x.report.publish(t)
+	for _, err := range x.report.violations {
+		x.t.TB.Errorf("violation: %v", err) // the report has it already
+	}
 }

@@ -19,8 +19,9 @@ import (
 // TestChaosContainers is like TestChaos, but its nodes run in containers, built from the present
 // source. Their network is disconnected for real. Clients still reach a node that is cut off from
 // the others.
-func TestChaosContainers(t *testing.T) {
-	harness.OnlyInChaos(t)
+func TestChaosContainers(test *testing.T) {
+	harness.OnlyInChaos(test)
+	t := newReporter(test)
 	harness.Need(t, "docker", "info")
 	rng := harness.NewRand(t)
 	site := makeContainers(t)

@@ -17,12 +17,13 @@ import (
 
 // TestChaosFullDisks is TestChaos on small disks, which other programs fill up again and again.
 // Nobody makes room: each node has to come back by itself.
-func TestChaosFullDisks(t *testing.T) {
-	harness.OnlyInChaos(t)
+func TestChaosFullDisks(test *testing.T) {
+	harness.OnlyInChaos(test)
+	t := newReporter(test)
 	rng := harness.NewRand(t)
 	var disks []string
 	for range 3 {
-		disks = append(disks, vfstest.SmallDisk(t, 256<<20))
+		disks = append(disks, vfstest.SmallDisk(test, 256<<20))
 	}
 	checklist, flags := chooseCluster(t)
 	c, network := harness.NewOnNetwork(t, len(disks), flags...)
