@@ -39,7 +39,7 @@ var readChanges = []change{
 		{"internal/command/key_scan.go", `if keys == nil {`, `if keys == nil || tx != nil {`},
 	}},
 	// MGET reads one key after the other, and may show half of an MSET.
-	{"half-an-mset", simulation, `explains every answer|keys of one lease differ`, edits{
+	{"half-an-mset", "cluster/propose TestMGETShowsNoHalfOfAnMSET", `MGET shows half of an MSET`, edits{
 		{"cluster/propose/tx_read.go", `total := 0`, `if true {
 		return command.GetEach(tx, keys, maxBytes)
 	}

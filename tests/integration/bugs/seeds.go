@@ -13,7 +13,6 @@ var firstSeeds = map[string]uint64{
 	"field-expiry-not-logged":               22,
 	"full-window-is-silence":                48,
 	"gate-keeps-ghosts":                     25,
-	"half-an-mset":                          220,
 	"half-close-ends-the-connection":        26,
 	"hint-before-commit":                    25,
 	"last-bit-stays":                        68,
