@@ -91,7 +91,10 @@ func TestDirectoryTakesBackupsWithAndWithoutFollow(t *testing.T) {
 	}
 	awaitChanges(t, n)
 	write()
-	backUp(t, dir, n.Resp)
+	// A new cluster writes records of its own, so the first generation may end after the write.
+	first := harness.MustCLI(t, time.Minute, "backup", dir, "--addr", n.Resp)
+	_, rest, _ := strings.Cut(first.Stdout, "up to entry ")
+	revisions[0], _, _ = strings.Cut(rest, ":")
 	write()
 	stop := startFollowing(t, dir, n.Resp, 2)
 	write()
