@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
+	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/sys/lastbackup"
 	"github.com/raftcask/raftcask/internal/sys/vitals"
 )
@@ -69,8 +70,10 @@ type Status struct {
 	LevelWaits string `json:"level_waits,omitempty"`
 	// DowngradeUntil is when the node will raise the level by itself. Only a leader has a time.
 	DowngradeUntil time.Time `json:"way_back_until,omitzero"`
-	// LastBackup is when the last verified backup through this node ended.
-	LastBackup time.Time `json:"last_backup,omitzero"`
+	// LastBackup is when the cluster's last verified backup ended, as far as this node knows.
+	// LastBackupNode served it; a node of 0.12 knows only its own backups, and leaves that empty.
+	LastBackup     time.Time `json:"last_backup,omitzero"`
+	LastBackupNode string    `json:"last_backup_node,omitempty"`
 	// BackupLagMS is the time since a continuous backup through this node last had every write; 0
 	// if there is none. The lowest of all nodes is that of the cluster.
 	BackupLagMS int64 `json:"backup_lag_ms,omitempty"`
@@ -147,7 +150,8 @@ func (n *Node) status() Status {
 	st.Zone, st.RespAddr, st.HTTPAddr, st.PeerAddr, st.EtcdURL = n.cfg.Zone, n.cfg.RespAddr, n.cfg.HTTPAddr, n.cfg.PeerAddr, n.cfg.EtcdURL
 	st.Keys, st.DiskBytes = n.group.store.CountKeys().Visible, n.group.store.Stats().DiskBytes
 	st.Version, st.Restarts, st.Insecure = n.cfg.Version, n.group.counters.Restarts.Load(), n.cfg.GossipAlsoPlain
-	st.Level, st.MaxLevel, st.LastBackup = n.group.Level(), n.levels.supported(), lastbackup.Time(n.cfg.Dir)
+	st.Level, st.MaxLevel = n.group.Level(), n.levels.supported()
+	st.LastBackup, st.LastBackupNode = n.lastBackup()
 	st.LevelWaits, st.DowngradeUntil = n.levels.waitsFor(st.Level+1), n.levels.downgradeUntil()
 	st.Memory, st.BackupLagMS = n.group.Memory(), lastbackup.Lag(n.cfg.Dir).Milliseconds()
 	if n.cfg.Vitals != nil {
@@ -169,6 +173,17 @@ func (n *Node) status() Status {
 	trip, _ := n.RoundTrip(leader)
 	st.RoundTripMS = float64(trip.Microseconds()) / 1000
 	return st
+}
+
+// lastBackup returns the backup that the cluster has stored, or a later one that waits in this
+// node's directory.
+func (n *Node) lastBackup() (ended time.Time, node string) {
+	value, _ := n.group.store.Get(keyspace.LastBackup) // a key that is absent or damaged proves none
+	stored := keyspace.ParseBackup(value, n.ClusterID())
+	if own := lastbackup.Time(n.cfg.Dir); own.After(stored.Ended) {
+		return own, datadir.NameOf(n.ID())
+	}
+	return stored.Ended, stored.Node
 }
 
 // raftStatus does the same as RaftStatus. The caller must hold n.serving.

@@ -54,6 +54,12 @@ func TestDoctorChecksEveryNodeThroughOne(t *testing.T) {
 		"action certificates [n1 n2 n3] --tls-cert expires in", "action backup [] no backup is known")
 
 	harness.MustCLI(t, time.Minute, "cask", "backup", c.Nodes[1].Data, filepath.Join(c.Dir, "backup"))
+	harness.Eventually(t, time.Minute, "all nodes know of the backup", func() error {
+		if o := harness.RunCLI(t, time.Minute, c.at("cluster", "status", "--output", "json")...); strings.Count(o.Stdout, `"last_backup":`) != 3 {
+			return fmt.Errorf("%v", o)
+		}
+		return nil
+	})
 	c.Nodes[2].Machine.SetClock(-time.Hour)
 	awaitFindings(t, c.at("doctor"), "ok backup", "action clocks [n3] the clock is")
 
@@ -61,7 +67,7 @@ func TestDoctorChecksEveryNodeThroughOne(t *testing.T) {
 	awaitFindings(t, c.at("doctor"), "action majority", "action nodes [n3] does not answer")
 	c.Nodes[1].Kill()
 	awaitFindings(t, c.at("doctor"), "action majority [] the node that answered cannot reach a leader",
-		"action nodes [n2 n3] does not answer", "action certificates [n1]", "unknown backup")
+		"action nodes [n2 n3] does not answer", "action certificates [n1]", "ok backup")
 }
 
 func TestDoctorNamesAClientThatIsKnownToHang(t *testing.T) {

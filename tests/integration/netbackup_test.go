@@ -80,8 +80,8 @@ func TestBackupThroughAFollowerHasEveryAcknowledgedWrite(t *testing.T) {
 	if at, _ := follower.Metric(backupMetric); at == 0 {
 		t.Error("the node has forgotten its last backup")
 	}
-	if status := harness.MustCLI(t, time.Minute, "cluster", "status", "--addr", follower.Resp, "--output", "json"); strings.Count(status.Stdout, `"last_backup": "2`) != 2 {
-		t.Errorf("two nodes have served a backup: %v", status)
+	if status := harness.MustCLI(t, time.Minute, "cluster", "status", "--addr", follower.Resp, "--output", "json"); strings.Count(status.Stdout, `"last_backup": "2`) != 3 {
+		t.Errorf("all nodes must know of a backup: %v", status)
 	}
 	restored := startRestored(t, c, dir, "r1", "")
 	c.MustHave("k", 50, restored)

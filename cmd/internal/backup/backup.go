@@ -289,7 +289,7 @@ func (j *job) runOnce(cmd *cobra.Command, options client.Options, save func(cont
 		cli.Say(stderr, "the backup yielded to writers for %v; with --full-speed it does not", rested.Round(time.Millisecond))
 	}
 	if dest == stream && isDiscarded(stdout) {
-		cli.Say(stderr, "the archive went to %s, so it does not count as the node's last backup", os.DevNull)
+		cli.Say(stderr, "the archive went to %s, so it does not count as the last backup", os.DevNull)
 	} else if _, err := s.call("RAFTCASK", "BACKUP-DONE"); err != nil {
 		cli.Say(stderr, "the backup is complete, but the node's metrics won't show its age: %v", err)
 	}

@@ -36,6 +36,8 @@ type Commands struct {
 	Accounts *accounts.Accounts
 	Executor *executor.Executor
 
+	LastBackup *backups.Recorder
+
 	MaxValueBytes int
 	Stopping      func() bool   // reports whether the node has begun to stop
 	Obstacle      func() string // returns why other nodes cannot reach this one, or ""

@@ -60,5 +60,8 @@ func (s *Commands) backupDone(ctx context.Context, _ [][]byte) (any, error) {
 	if !s.Backups.Holds(conn) && (s.following.CompareAndSwap(conn, false, true) || s.following.CompareAndSwap(conn, true, true)) {
 		return struct{}{}, nil // the log that this connection follows has a whole copy to begin from
 	}
-	return struct{}{}, s.Backups.Done(conn)
+	if err := s.Backups.Done(conn); err != nil {
+		return nil, err
+	}
+	return struct{}{}, s.LastBackup.Record(ctx)
 }

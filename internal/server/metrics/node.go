@@ -37,7 +37,7 @@ func (s nodeCollector) Collect(to chan<- prometheus.Metric) {
 	add(gauge, "insecure", "1 if the node lets in whoever reaches its ports (--insecure).", nil, Truth(status.Insecure))
 	add(gauge, "filesystem_free_bytes", "Free bytes where the data is.", nil, float64(disk.Free))
 	add(gauge, "filesystem_size_bytes", "Size of the file system where the data is.", nil, float64(disk.Size))
-	add(gauge, "last_backup_timestamp_seconds", "When the last verified backup of this node ended; 0: never. For a cluster, take the maximum.", nil, float64(max(status.LastBackup.Unix(), 0)))
+	add(gauge, "last_backup_timestamp_seconds", "When the cluster's last verified backup ended; 0: never. Take the maximum of the nodes.", nil, float64(max(status.LastBackup.Unix(), 0)))
 	add(gauge, "backup_lag_seconds", "Time since the continuous backup that reads from this node was last up to date; -1: there is none. For a cluster, take the lowest that is not -1.", nil, cmp.Or(float64(status.BackupLagMS)/1000, -1))
 	add(gauge, "writes_possible", "1 if this node reaches a leader that has a majority for writes.", group, Truth(latest.Writes))
 	add(gauge, "failure_tolerance", "How many more nodes may fail before writes stop.", group, float64(latest.CanLose))

@@ -83,7 +83,7 @@ function describe(o, m) {
       ['Keys', count(r.keys)], ['Data', size(r.disk_bytes)],
       r.memory !== undefined && ['Memory for keys', of({ used: r.memory.index_bytes, limit: r.memory.max_bytes }, size)],
       ['Feature level', r.level],
-      ['Last backup', r.last_backup ? new Date(r.last_backup).toLocaleString() : 'none through this node'],
+      ['Last backup', r.last_backup ? new Date(r.last_backup).toLocaleString() : 'none'],
     ]),
     v && panel('Machine', [
       ['Sync time, mean', syncTime(v)], ['Syncs over 100 ms', `${count(v.recent.slow_syncs)} of ${count(v.recent.syncs)}`],

@@ -5,7 +5,7 @@
 //	RAFTCASK BACKUP                              → the node, its cluster, and the checkpoint, as JSON
 //	RAFTCASK BACKUP-READ segment offset length   → bytes; fewer at the end of the segment
 //	RAFTCASK BACKUP-READ … WITHINDEX             → the bytes, and the index of the last applied entry
-//	RAFTCASK BACKUP-DONE                         → the backup counts as the node's last one
+//	RAFTCASK BACKUP-DONE                         → the backup counts as the last one (record.go)
 //
 // A continuous backup asks for the next entries only when it has stored the earlier ones. So once
 // it has sent BACKUP-DONE on the connection that follows the log, its requests show its lag
@@ -13,8 +13,7 @@
 //
 // A checkpoint keeps the files that merges have replaced, so none is held without a limit. Each has
 // a goroutine that releases it when the connection closes, when the client stalls or is too slow,
-// or when the store needs the space. Nothing here reaches the log or another version's node, so it
-// needs no feature level.
+// or when the store needs the space.
 package backups
 
 import (
@@ -28,8 +27,6 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster"
-	"github.com/raftcask/raftcask/internal/sys/lastbackup"
-	"github.com/raftcask/raftcask/internal/sys/vfs"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
@@ -58,12 +55,10 @@ type Connection = <-chan struct{}
 type Keeper struct {
 	Store   *engine.Store
 	CatchUp func(context.Context) error // see cluster.Node.CatchUp
-	FS      vfs.FS                      // has Dir; nil: that of the machine
 	Dir     string                      // the data directory
 	Log     *slog.Logger
 
 	watchers sync.WaitGroup
-	marking  sync.Mutex // held while the time of a backup is written
 
 	mu      sync.Mutex
 	backups map[Connection]*backup
@@ -121,14 +116,12 @@ func (k *Keeper) Read(conn Connection, segment uint32, offset int64, length int)
 	return data, err
 }
 
-// Done releases the connection's checkpoint, and records that the client has a verified copy.
+// Done releases the connection's checkpoint, of which the client has a verified copy.
 func (k *Keeper) Done(conn Connection) error {
 	return k.use(conn, func(b *backup) error {
 		k.Log.Info("a backup is complete", "index", b.checkpoint.Index(), "took", time.Since(b.began).Round(time.Millisecond))
 		k.releaseLocked(b, errNone)
-		k.marking.Lock()
-		defer k.marking.Unlock()
-		return lastbackup.Record(vfs.OrOS(k.FS), k.Dir)
+		return nil
 	})
 }
 

@@ -14,7 +14,6 @@ import (
 	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/cluster"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
-	"github.com/raftcask/raftcask/internal/sys/lastbackup"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
@@ -78,9 +77,6 @@ func TestClientThatGoesAwayOrStallsFreesItsPlace(t *testing.T) {
 		time.Sleep(maxSilence + 2*checkEvery)
 		want(t, read(k, late), "read nothing")
 		want(t, k.Done(late), "read nothing")
-		if !lastbackup.Time(k.Dir).IsZero() {
-			t.Error("an unfinished backup counts")
-		}
 		for range maxRunning {
 			conn, _ := connect()
 			want(t, begin(t, k, conn), "")

@@ -150,6 +150,8 @@ func TestFindings(t *testing.T) {
 		{"no backup", noBackup, []string{"action backup [] no backup is known"}},
 		{"raftcask dev", and(noBackup, all(func(n *node) { n.Vitals.Dev, n.Vitals.Founds = true, true })), nil},
 		{"no backup and no keys", and(noBackup, all(func(n *node) { n.Keys = 0 })), []string{"note backup [] no backup is known"}},
+		{"no backup in a cluster that stores the time", and(noBackup, all(func(n *node) { n.Level, n.MaxLevel = 8, 8 }), down), []string{"action nodes [n2]", "action backup [] no backup is known"}},
+		{"an old backup through a node that has left", all(func(n *node) { n.LastBackup, n.LastBackupNode = now.Add(-3*day), "n9" }), []string{"action backup [] the last one was made 3 days ago, from n9"}},
 		{"no backup on the nodes that run", and(noBackup, down), []string{"action nodes [n2]", "unknown backup [] no backup is known"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -1,6 +1,7 @@
 package timeline
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -139,7 +140,7 @@ func (tl *Timeline) noteMember(m *member, st *cluster.Status, writes bool) {
 		}
 		return
 	}
-	last := m.last
+	last, newBackup := m.last, st.LastBackup.After(tl.lastBackup())
 	m.last = Report{At: tl.at, Status: *st}
 	measured := st.Vitals != nil && last.Status.Vitals != nil
 	switch {
@@ -151,10 +152,21 @@ func (tl *Timeline) noteMember(m *member, st *cluster.Status, writes bool) {
 		m.merged = tl.at
 		tl.note(Info, st.ID, "%s merged segments", st.ID)
 	}
-	if last.At != 0 && st.LastBackup.After(last.Status.LastBackup) {
-		tl.note(Info, st.ID, "A backup through %s was verified", st.ID)
+	if last.At != 0 && newBackup {
+		node := cmp.Or(st.LastBackupNode, st.ID)
+		tl.note(Info, node, "A backup through %s was verified", node)
 	}
 	tl.noteProblem(m, st, writes)
+}
+
+// lastBackup returns the time of the latest backup in the members' last reports.
+func (tl *Timeline) lastBackup() (latest time.Time) {
+	for _, m := range tl.members {
+		if ended := m.last.Status.LastBackup; ended.After(latest) {
+			latest = ended
+		}
+	}
+	return latest
 }
 
 func (tl *Timeline) noteProblem(m *member, st *cluster.Status, writes bool) {

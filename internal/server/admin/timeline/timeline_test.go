@@ -118,6 +118,19 @@ func TestEventsTellWhatHappenedOnce(t *testing.T) {
 	}
 }
 
+func TestBackupThatAllNodesReportIsOneEvent(t *testing.T) {
+	s := newScene()
+	s.look()
+	before, ended := len(s.events), s.now
+	for i := range s.state.Members {
+		s.state.Members[i].LastBackup, s.state.Members[i].LastBackupNode = ended, "n2"
+		s.look()
+	}
+	if got := s.events[before:]; len(got) != 1 || got[0].Text != "A backup through n2 was verified" {
+		t.Errorf("the events are %+v", got)
+	}
+}
+
 func TestEventsCallAHealingAHealing(t *testing.T) {
 	s := newScene()
 	s.pass(2)
