@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -23,6 +24,9 @@ var (
 
 	temporary = machine.Address{Prefix: netip.MustParsePrefix("2001:db8::7e3/64"), Interface: "eth1", Temporary: true}
 	otherIPv6 = machine.Address{Prefix: netip.MustParsePrefix("fd00::1/64"), Interface: "eth1"}
+	floating  = machine.Address{Prefix: netip.MustParsePrefix("2001:db8::100/64"), Interface: "eth1"}
+	marked    = machine.Address{Prefix: netip.MustParsePrefix("2001:db8::100/128"), Interface: "eth1", Deprecated: true}
+	secondary = machine.Address{Prefix: netip.MustParsePrefix("10.0.0.100/32"), Interface: "eth1"}
 	balancer  = machine.Address{Prefix: netip.MustParsePrefix("10.0.0.100/32"), Interface: "lo", Internal: true, Loopback: true}
 
 	errNoName = errors.New("no such host")
@@ -31,6 +35,7 @@ var (
 func has(own ...machine.Address) []machine.Address { return own }
 func near(a machine.Address) []route               { return []route{{a, a.Addr().Next()}} }
 func far(a machine.Address) []route                { return []route{{a, netip.MustParseAddr("198.51.100.1")}} }
+func self(a machine.Address) []route               { return []route{{a, a.Addr()}} }
 func tried(a machine.Address) record               { return record{Host: a.Addr(), Interface: a.Interface} }
 func worked(a machine.Address) record              { return record{a.Addr(), a.Interface, true, netip.Addr{}} }
 
@@ -41,39 +46,45 @@ func TestNodeAdvertisesWhatOthersReach(t *testing.T) {
 		want  machine.Address
 		waits bool
 	}{
-		"rented server":            {Facts{own: has(docker, public)}, public, false},
-		"only IPv6":                {Facts{own: has(docker, ipv6)}, ipv6, false},
-		"only a bridge":            {Facts{own: has(docker)}, docker, false},
-		"private network":          {Facts{own: all}, private, false},
-		"join decides":             {Facts{own: all, seeds: far(public)}, public, false},
-		"others in containers":     {Facts{own: all, seeds: near(docker)}, docker, false},
-		"no route":                 {Facts{own: has(docker), seedErr: native.ErrNoRoute}, machine.Address{}, true},
-		"late names, one network":  {Facts{own: has(public, ipv6, docker), seedErr: errNoName}, public, false},
-		"late names, two networks": {Facts{own: all, seedErr: errNoName}, private, true},
-		"late names, member":       {Facts{own: all, seedErr: errNoName, last: worked(public)}, public, false},
-		"late names, upgrade":      {Facts{own: all, seedErr: errNoName, members: far(public)}, public, false},
-		"upgrade":                  {Facts{own: all, members: near(public)}, private, false},
-		"upgrade from a bridge":    {Facts{own: has(public, docker), members: append(atBridge, far(public)...)}, public, false},
-		"upgrade on one machine":   {Facts{own: has(public, docker), members: atBridge}, docker, false},
-		"wrong guess":              {Facts{own: all, members: near(public), last: tried(private)}, public, false},
-		"right guess":              {Facts{own: all, members: near(public), last: worked(private)}, private, false},
-		"new interface":            {Facts{own: all, last: tried(public)}, public, false},
-		"late route":               {Facts{own: all, seeds: far(public), last: worked(private)}, private, false},
-		"changed join":             {Facts{own: all, seeds: near(private), last: worked(public)}, private, false},
-		"late interface":           {Facts{own: has(public, ipv6), members: far(public), last: worked(private)}, public, true},
-		"late network, alone":      {Facts{own: has(docker), last: tried(public)}, docker, true},
-		"new lease":                {Facts{own: has(moved), members: far(moved), last: worked(private)}, moved, false},
-		"new machine":              {Facts{own: has(public), members: near(public), last: worked(private)}, public, false},
-		"temporary, guessed":       {Facts{own: has(temporary, ipv6)}, ipv6, false},
-		"temporary, by route":      {Facts{own: has(otherIPv6, temporary, ipv6), seeds: near(temporary)}, ipv6, false},
-		"temporary, member":        {Facts{own: has(temporary, ipv6), members: near(temporary), last: worked(temporary)}, ipv6, false},
-		"temporary, expired":       {Facts{own: has(ipv6), members: near(ipv6), last: worked(temporary)}, ipv6, false},
-		"only temporary":           {Facts{own: has(temporary), seeds: near(temporary)}, temporary, false},
-		"balancer on lo":           {Facts{own: has(balancer, public)}, public, false},
-		"join names the balancer":  {Facts{own: has(balancer, public), seeds: []route{{balancer, balancer.Addr()}}}, public, false},
-		"balancer was chosen":      {Facts{own: has(balancer, public), last: tried(balancer)}, public, false},
-		"routed address on lo":     {Facts{own: has(balancer, public), seeds: far(balancer)}, balancer, false},
-		"recovered elsewhere":      {Facts{own: has(public), last: worked(private)}, public, false},
+		"rented server":               {Facts{own: has(docker, public)}, public, false},
+		"only IPv6":                   {Facts{own: has(docker, ipv6)}, ipv6, false},
+		"only a bridge":               {Facts{own: has(docker)}, docker, false},
+		"private network":             {Facts{own: all}, private, false},
+		"join decides":                {Facts{own: all, seeds: far(public)}, public, false},
+		"others in containers":        {Facts{own: all, seeds: near(docker)}, docker, false},
+		"no route":                    {Facts{own: has(docker), seedErr: native.ErrNoRoute}, machine.Address{}, true},
+		"late names, one network":     {Facts{own: has(public, ipv6, docker), seedErr: errNoName}, public, false},
+		"late names, two networks":    {Facts{own: all, seedErr: errNoName}, private, true},
+		"late names, member":          {Facts{own: all, seedErr: errNoName, last: worked(public)}, public, false},
+		"late names, upgrade":         {Facts{own: all, seedErr: errNoName, members: far(public)}, public, false},
+		"upgrade":                     {Facts{own: all, members: near(public)}, private, false},
+		"upgrade from a bridge":       {Facts{own: has(public, docker), members: append(atBridge, far(public)...)}, public, false},
+		"upgrade on one machine":      {Facts{own: has(public, docker), members: atBridge}, docker, false},
+		"wrong guess":                 {Facts{own: all, members: near(public), last: tried(private)}, public, false},
+		"right guess":                 {Facts{own: all, members: near(public), last: worked(private)}, private, false},
+		"new interface":               {Facts{own: all, last: tried(public)}, public, false},
+		"late route":                  {Facts{own: all, seeds: far(public), last: worked(private)}, private, false},
+		"changed join":                {Facts{own: all, seeds: near(private), last: worked(public)}, private, false},
+		"late interface":              {Facts{own: has(public, ipv6), members: far(public), last: worked(private)}, public, true},
+		"late network, alone":         {Facts{own: has(docker), last: tried(public)}, docker, true},
+		"new lease":                   {Facts{own: has(moved), members: far(moved), last: worked(private)}, moved, false},
+		"new machine":                 {Facts{own: has(public), members: near(public), last: worked(private)}, public, false},
+		"temporary, guessed":          {Facts{own: has(temporary, ipv6)}, ipv6, false},
+		"temporary, by route":         {Facts{own: has(otherIPv6, temporary, ipv6), seeds: near(temporary)}, ipv6, false},
+		"temporary, member":           {Facts{own: has(temporary, ipv6), members: near(temporary), last: worked(temporary)}, ipv6, false},
+		"temporary, expired":          {Facts{own: has(ipv6), members: near(ipv6), last: worked(temporary)}, ipv6, false},
+		"only temporary":              {Facts{own: has(temporary), seeds: near(temporary)}, temporary, false},
+		"floating":                    {Facts{own: has(floating, ipv6), seeds: slices.Concat(near(floating), self(ipv6))}, ipv6, false},
+		"floating, also in join":      {Facts{own: has(floating, ipv6), seeds: slices.Concat(self(floating), near(floating), self(ipv6))}, ipv6, false},
+		"floating, has moved":         {Facts{own: has(ipv6), seeds: slices.Concat(near(ipv6), self(ipv6)), last: worked(floating)}, ipv6, false},
+		"floating, deprecated":        {Facts{own: has(marked, ipv6), seeds: slices.Concat(near(ipv6), self(marked))}, ipv6, false},
+		"floating, in IPv4":           {Facts{own: has(private, secondary), seeds: slices.Concat(near(private), self(secondary))}, private, false},
+		"floating, comes to a member": {Facts{own: has(floating, ipv6), seeds: slices.Concat(near(ipv6), self(floating)), last: worked(ipv6)}, ipv6, false},
+		"balancer on lo":              {Facts{own: has(balancer, public)}, public, false},
+		"join names the balancer":     {Facts{own: has(balancer, public), seeds: []route{{balancer, balancer.Addr()}}}, public, false},
+		"balancer was chosen":         {Facts{own: has(balancer, public), last: tried(balancer)}, public, false},
+		"routed address on lo":        {Facts{own: has(balancer, public), seeds: far(balancer)}, balancer, false},
+		"recovered elsewhere":         {Facts{own: has(public), last: worked(private)}, public, false},
 	} {
 		tc.facts.knowsMembers = len(tc.facts.members) > 0
 		if got := tc.facts.Choose(); got.Host != tc.want.Addr() || (got.Doubt != "") != tc.waits {

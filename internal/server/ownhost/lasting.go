@@ -40,6 +40,30 @@ func (f Facts) standIn(a machine.Address) machine.Address {
 	return a
 }
 
+// named returns this machine's addresses of IPv6 that --join names, if that leads over IPv6. They
+// beat the source of a route: Linux prefers the address that was added last, which may be a floating
+// one, as of keepalived or kube-vip. In IPv4 it prefers the first.
+//
+// --join may name the floating address too, so the source of a route to another node comes last.
+func (f Facts) named() []machine.Address {
+	if len(f.seeds) == 0 || !f.seeds[0].to.Is6() {
+		return nil
+	}
+	var plain, preferred []machine.Address
+	for _, seed := range f.seeds {
+		own, present := f.find(seed.to)
+		isSource := func(r route) bool { return r.from == own && r.to != seed.to }
+		switch {
+		case !present || !seed.to.Is6() || own.Internal || own.Deprecated:
+		case slices.ContainsFunc(f.seeds, isSource):
+			preferred = append(preferred, own)
+		default:
+			plain = append(plain, own)
+		}
+	}
+	return append(plain, preferred...)
+}
+
 // mayBeShared reports whether host is on the loopback interface, although this machine reaches the
 // other nodes from another address.
 func (f Facts) mayBeShared(host netip.Addr) bool {

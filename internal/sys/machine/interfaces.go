@@ -19,6 +19,9 @@ type Address struct {
 	// Temporary reports an address of IPv6's privacy extensions (RFC 8981), which ends within days.
 	// Only Linux tells.
 	Temporary bool
+	// Deprecated reports an address of IPv6 at which no new connection begins. It is about to end,
+	// or floats between machines. Only Linux tells.
+	Deprecated bool
 }
 
 // guestInterface matches the names that Docker, Podman, libvirt, LXC, Kubernetes and the hypervisors
@@ -32,7 +35,8 @@ func Addresses() (all []Address, _ error) {
 	if err != nil {
 		return nil, err
 	}
-	isolated, gateways, temporary := isolatedBridges(), defaultRoutes(), temporaryAddresses()
+	isolated, gateways := isolatedBridges(), defaultRoutes()
+	temporary, deprecated := passingAddresses()
 	for _, in := range interfaces {
 		addrs, err := in.Addrs()
 		if err != nil {
@@ -43,7 +47,7 @@ func Addresses() (all []Address, _ error) {
 		internal := loopback || (leadsNowhere && !gateways[in.Index])
 		for _, addr := range addrs {
 			if prefix, err := netip.ParsePrefix(addr.String()); err == nil && prefix.Addr().IsGlobalUnicast() {
-				all = append(all, Address{prefix, in.Name, internal, loopback, temporary[prefix.Addr()]})
+				all = append(all, Address{prefix, in.Name, internal, loopback, temporary[prefix.Addr()], deprecated[prefix.Addr()]})
 			}
 		}
 	}

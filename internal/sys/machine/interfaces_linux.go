@@ -47,17 +47,18 @@ func defaultRoutes() map[int]bool {
 	return indexes
 }
 
-// temporaryAddresses returns the addresses of IPv6 that the kernel replaces after a while.
-func temporaryAddresses() map[netip.Addr]bool {
-	temporary := map[netip.Addr]bool{}
+// passingAddresses returns the addresses of IPv6 that the kernel replaces after a while, and those
+// that it no longer chooses as a source.
+func passingAddresses() (temporary, deprecated map[netip.Addr]bool) {
+	temporary, deprecated = map[netip.Addr]bool{}, map[netip.Addr]bool{}
 	for _, row := range kernelTable(syscall.RTM_GETADDR, syscall.RTM_NEWADDR) {
-		// In IPv4, the same bit marks a secondary address.
-		if family, flags := row.header[0], row.header[2]; family == syscall.AF_INET6 && flags&syscall.IFA_F_TEMPORARY != 0 {
+		// In IPv4, the bit of a temporary address marks a secondary one.
+		if family, flags := row.header[0], row.header[2]; family == syscall.AF_INET6 {
 			addr, _ := netip.AddrFromSlice(row.attributes[syscall.IFA_ADDRESS])
-			temporary[addr] = true
+			temporary[addr], deprecated[addr] = flags&syscall.IFA_F_TEMPORARY != 0, flags&syscall.IFA_F_DEPRECATED != 0
 		}
 	}
-	return temporary
+	return temporary, deprecated
 }
 
 // kernelRow is a message of rtnetlink(7).

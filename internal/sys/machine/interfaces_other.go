@@ -9,4 +9,4 @@ import "net/netip"
 func isolatedBridges() map[int]bool { return nil }
 func defaultRoutes() map[int]bool   { return nil }
 
-func temporaryAddresses() map[netip.Addr]bool { return nil }
+func passingAddresses() (temporary, deprecated map[netip.Addr]bool) { return nil, nil }
