@@ -163,6 +163,9 @@ func (n *Node) learnFrom(from string, x exchange, took time.Duration) {
 	case *statusAnswer:
 		report = &a.nodeReport
 		n.watermarks.hear(from, a.Watermarks)
+		if a.Status != nil {
+			n.addrs.Complete(from, a.Status.RespAddr, a.Status.HTTPAddr)
+		}
 		if a.isBeforeLastRelease() {
 			a.Status.Ready, a.Status.Problem = false, tooOld
 		}

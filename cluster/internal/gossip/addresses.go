@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -45,7 +46,8 @@ func (b *Book) See(m Member, alive bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if alive {
-		b.known[m.ID], b.alive[m.ID] = m, m
+		b.alive[m.ID] = m
+		b.setLocked(m)
 		return
 	}
 	delete(b.alive, m.ID)
@@ -58,7 +60,31 @@ func (b *Book) See(m Member, alive bool) {
 func (b *Book) Move(m Member) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.setLocked(m)
+}
+
+// setLocked keeps the clients' addresses if m lacks them.
+func (b *Book) setLocked(m Member) {
+	old := b.known[m.ID]
+	m.RespAddr, m.HTTPAddr = cmp.Or(m.RespAddr, old.RespAddr), cmp.Or(m.HTTPAddr, old.HTTPAddr)
 	b.known[m.ID] = m
+}
+
+// Complete records those of a node's addresses for clients that gossip lacks (Gossip.SetSelf).
+func (b *Book) Complete(id, respAddr, httpAddr string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	m, known := b.known[id]
+	if !known {
+		return
+	}
+	if b.alive[id].RespAddr == "" {
+		m.RespAddr = respAddr
+	}
+	if b.alive[id].HTTPAddr == "" {
+		m.HTTPAddr = httpAddr
+	}
+	b.known[id] = m
 }
 
 // Reached is Move for a node of which only the peer address is new. A member may have none so far.

@@ -1,10 +1,13 @@
 package gossip
 
 import (
+	"encoding/json"
 	"errors"
 	"strings"
 	"testing"
 	"uuid"
+
+	"github.com/hashicorp/memberlist"
 
 	"github.com/raftcask/raftcask/cluster/datadir"
 	"github.com/raftcask/raftcask/cluster/internal/clustertest"
@@ -40,5 +43,25 @@ func TestNodeWithLongAddressesStartsAgain(t *testing.T) {
 	self.PeerAddr, self.ClusterID = strings.Repeat("a", longest), uuid.New().String()
 	if err := g.SetSelf(self); err != nil || longest == 0 {
 		t.Errorf("an address of %d bytes was accepted before the node was in a cluster, and now: %v", longest, err)
+	}
+}
+
+// Nodes of release 0.12 learn the addresses for clients only by gossip.
+func TestAddressesForClientsAreLeftOutOnlyIfTheyDoNotFit(t *testing.T) {
+	g := New(clustertest.Quiet(), NewBook("n1"))
+	for length := 1; length < 600; length++ {
+		addr := strings.Repeat("a", length)
+		self := Member{ID: "n1", ClusterID: "c", RespAddr: addr, HTTPAddr: addr}
+		if err := g.SetSelf(self); err != nil {
+			t.Fatal(err)
+		}
+		want, _ := json.Marshal(self)
+		if len(want) > memberlist.MetaMaxSize {
+			self.HTTPAddr = ""
+			want, _ = json.Marshal(self)
+		}
+		if got := *g.meta.Load(); len(got) > memberlist.MetaMaxSize || (len(want) <= memberlist.MetaMaxSize && string(got) != string(want)) {
+			t.Fatalf("with addresses of %d bytes: %s", length, got)
+		}
 	}
 }

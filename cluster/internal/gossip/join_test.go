@@ -96,3 +96,49 @@ func TestSilentMachinesOfOneNameCostOneTimeout(t *testing.T) {
 		}
 	})
 }
+
+func knows(g *Gossip, id string) bool {
+	_, alive := g.book.Look(id)
+	return alive
+}
+
+// After "raftcask recover", a member of the old cluster still runs, and an emptied node has met it.
+func TestOldMemberDoesNotKeepAnEmptiedNodeFromTheRecoveredCluster(t *testing.T) {
+	for name, seeds := range map[string][]string{"both have each other in --join": {gossipAddr(2), gossipAddr(3)}, "only the emptied node has": nil} {
+		t.Run(name, func(t *testing.T) {
+			inVirtualTime(t, func(t *testing.T) {
+				net := simnet.New(1)
+				_, stopOld := runAt(t, net, 3, Member{ID: "old", ClusterID: "lost"})
+				defer stopOld()
+				_, stopEmptied := runAt(t, net, 2, Member{ID: "emptied"}, gossipAddr(1), gossipAddr(3))
+				defer stopEmptied()
+				for round := range 5 { // the periodic exchange may come in time once
+					time.Sleep(time.Minute)
+					recovered, stop := runAt(t, net, 1, Member{ID: fmt.Sprint("recovered", round), ClusterID: "new"}, seeds...)
+					time.Sleep(2 * time.Second)
+					if !knows(recovered, "emptied") || knows(recovered, "old") {
+						t.Errorf("round %d: the recovered node knows %v", round, recovered.book.Alive())
+					}
+					stop()
+				}
+			})
+		})
+	}
+}
+
+func TestClusterDoesNotTakeTheNewNodesOfAnother(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		net := simnet.New(1)
+		there, stopThere := runAt(t, net, 1, Member{ID: "there", ClusterID: "b"})
+		defer stopThere()
+		_, stopNew := runAt(t, net, 2, Member{ID: "new"}, gossipAddr(1))
+		defer stopNew()
+		time.Sleep(time.Second)
+		here, stop := runAt(t, net, 3, Member{ID: "here", ClusterID: "a"}, gossipAddr(1))
+		defer stop()
+		time.Sleep(time.Minute)
+		if !knows(there, "new") || knows(here, "new") || here.Failure().Cause != OtherCluster {
+			t.Errorf("it knows %v, and has the failure %+v", here.book.Alive(), here.Failure())
+		}
+	})
+}

@@ -40,7 +40,7 @@ var identityChanges = []change{
 	}},
 	// Members look for a seed too late to keep it from founding a second cluster.
 	{"lost-seed-is-sought-late", "cluster/internal/gossip TestSeedWithoutItsVolumeIsFoundBeforeItFoundsASecondCluster", `knows no cluster`, edits{
-		{"cluster/internal/gossip/gossip.go", ` || g.missesAny(seeds)`, ``},
+		{"cluster/internal/gossip/join.go", ` || g.missesAny(seeds)`, ``},
 	}},
 	// Two processes run from copies of one directory.
 	{"copies-run-on", "tests/integration TestCopyOfANodeStops", `the copy ends with code`, edits{
