@@ -61,9 +61,12 @@ func (req stateRequest) answer(ctx context.Context, n *Node, _ string, a *stateA
 	}
 	return n.answerLocally(&a.answerHead, func() error {
 		a.Impaired, a.Applied = n.group.impaired(), n.group.AppliedIndex()
+		if o, hindered := errors.AsType[*obstacle](n.group.snapshotObstacle()); hindered {
+			a.Impaired, a.NoRoom = cmp.Or(a.Impaired, o.text), n.group.declinesSnapshot()
+		}
 		if s := n.group.instance(); s != nil {
 			a.LastIndex, a.Term = s.raft.AppliedIndex(), s.raft.CurrentTerm()
-			a.Impaired = cmp.Or(a.Impaired, s.transport.OutOfTouch(s.raft.State(), n.group.Slack()))
+			a.Impaired = cmp.Or(a.Impaired, s.outOfTouch())
 		}
 		a.Clocks = n.group.clock.Read()
 		a.Sorting = !n.group.store.InOrder()

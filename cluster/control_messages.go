@@ -55,6 +55,7 @@ type (
 		Upgrade    *downgrade.Upgrade `json:"upgrade,omitempty"`
 		Sorting    bool               `json:"sorting,omitempty"`  // see leader_sorted.go
 		SkipDue    uint64             `json:"skip_due,omitempty"` // see heal_skip.go
+		NoRoom     bool               `json:"no_room,omitempty"`  // see Group.declinesSnapshot
 	}
 
 	// statusRequest asks a node for all that an operator sees of it.

@@ -67,7 +67,10 @@ func (r replicas) CheckRequest(command any) error {
 		if req.SnapshotVersion != raft.SnapshotVersionMax {
 			return fmt.Errorf("snapshots of version %d are not known", req.SnapshotVersion)
 		}
-		return fsm.CheckConfiguration(req.Configuration)
+		if err := fsm.CheckConfiguration(req.Configuration); err != nil {
+			return err
+		}
+		return r.admitSnapshot(req)
 	}
 	return nil
 }

@@ -63,7 +63,11 @@ func (o *outgoingSnapshot) ended(failure error) {
 
 // sendSnapshot is saferaft.Transport.SendSnapshot.
 func (s *raftInstance) sendSnapshot(to string, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader, send func() error) error {
-	out, err := s.group.prepareSnapshot(s.ctx, to, s.whySnapshot(to), data)
+	state, err := ask(s.ctx, s.group.send, to, stateRequest{})
+	if state.NoRoom {
+		return errors.New("the node has no room for a snapshot")
+	}
+	out, err := s.group.prepareSnapshot(s.ctx, to, whySnapshot(&state, err), data)
 	if err != nil {
 		return err
 	}
@@ -81,8 +85,7 @@ func (s *raftInstance) sendSnapshot(to string, req *raft.InstallSnapshotRequest,
 }
 
 // whySnapshot says for the logs why a node gets a snapshot.
-func (s *raftInstance) whySnapshot(to string) string {
-	state, err := ask(s.ctx, s.group.send, to, stateRequest{})
+func whySnapshot(state *stateAnswer, err error) string {
 	switch {
 	case err != nil || state.Applied > 0:
 		return "the node needs entries that the log no longer has"

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"slices"
 	"strings"
 	"time"
@@ -372,10 +371,11 @@ func (n *Node) sayWaiting() {
 		n.waitingSaid = now.Add(waitingFirst - waitingPause)
 	case now.Sub(n.waitingSaid) >= waitingPause:
 		n.waitingSaid = now
-		n.log.Info("this node is in no cluster yet", "waiting_for", n.WaitingFor())
-		if unknown := n.unknownHosts(); len(unknown) > 0 {
-			n.log.Warn("no such host: check --join", "hosts", unknown)
+		level, attrs := slog.LevelInfo, []any{"waiting_for", n.waitingFor()}
+		if o, hindered := errors.AsType[*obstacle](n.whyNoCluster()); hindered {
+			level, attrs = slog.LevelWarn, append(attrs, "problem", o.Error())
 		}
+		n.log.Log(n.ctx, level, "this node is in no cluster yet", attrs...)
 	}
 }
 
@@ -391,29 +391,11 @@ func (n *Node) sayOutgrown() {
 		"otherwise, if it loses its data, it may create a second cluster")
 }
 
-// unknownHosts returns the hosts in --join that cannot be resolved.
-func (n *Node) unknownHosts() []string {
-	ctx, cancel := context.WithTimeout(n.ctx, time.Second)
-	defer cancel()
-	var unknown []string
-	for _, seed := range n.cfg.Join {
-		host, _, err := net.SplitHostPort(seed)
-		if err != nil {
-			continue // --join was validated before
-		}
-		var missing *net.DNSError
-		if _, err := net.DefaultResolver.LookupHost(ctx, host); errors.As(err, &missing) && missing.IsNotFound {
-			unknown = append(unknown, host)
-		}
-	}
-	return unknown
-}
-
-// WaitingFor says what a node that is in no cluster waits for.
-func (n *Node) WaitingFor() string {
+// waitingFor says what a node that is in no cluster waits for.
+func (n *Node) waitingFor() string {
 	id, members := n.identity.Get(), n.addrs.Alive()
 	n.mu.Lock()
-	refusal := n.refusal
+	refusal, foundingFailure := n.refusal, n.foundingFailure
 	n.mu.Unlock()
 	if refusal != "" {
 		return "the cluster to accept this node: " + refusal
@@ -421,7 +403,7 @@ func (n *Node) WaitingFor() string {
 	seen := 1
 	for _, m := range members {
 		if m.ClusterID != "" {
-			return fmt.Sprintf("the leader of cluster %s to accept this node; the leader's log says what is missing", m.ClusterID)
+			return fmt.Sprintf("the leader of cluster %s to accept this node; if that cluster has a leader, its log says what is missing", m.ClusterID)
 		}
 		if m.Expect == n.cfg.BootstrapExpect {
 			seen++
@@ -436,7 +418,11 @@ func (n *Node) WaitingFor() string {
 				return fmt.Sprintf("%s, a bootstrap member of the new cluster; if its data is lost, start it again under that name", datadir.NameOf(m.ID))
 			}
 		}
-		return fmt.Sprintf("all %d nodes of the new cluster to agree", len(id.Prepared.Members))
+		return strings.TrimSuffix(fmt.Sprintf("all %d nodes of the new cluster to agree: %s", len(id.Prepared.Members), foundingFailure), ": ")
+	case foundingFailure != "":
+		return "the other new nodes: " + foundingFailure
+	case n.gossip.Failure().Lasts():
+		return "the nodes of --join to accept this node"
 	case n.cfg.BootstrapExpect > 0 && seen >= n.cfg.BootstrapExpect:
 		return fmt.Sprintf("the other nodes in --join, which may be in a cluster: %v; start them, or leave them out of --join if they have never run", n.gossip.Silent(n.cfg.Join))
 	case n.cfg.BootstrapExpect > 0:

@@ -84,7 +84,7 @@ func (n *Node) proposeOnRequest(ctx context.Context, nodes int) error {
 // whyNotFresh returns why this node would not agree to the set of an Init, or "".
 func (n *Node) whyNotFresh() string {
 	id, silent, met := n.identity.Get(), n.gossip.Silent(n.cfg.Join), n.addrs.InCluster()
-	switch seeker := n.gossip.Seeker(); {
+	switch seeker, failure := n.gossip.Seeker(), n.gossip.Failure(); {
 	case id.ClusterID != "":
 		return "belongs to cluster " + id.ClusterID
 	case id.Prepared != nil:
@@ -98,6 +98,8 @@ func (n *Node) whyNotFresh() string {
 			datadir.NameOf(met[0].ID), met[0].ClusterID, id.Name)
 	case seeker != "":
 		return fmt.Sprintf("is probed by %s, whose cluster has a member at this address", datadir.NameOf(seeker))
+	case len(silent) > 0 && failure.Lasts():
+		return "is refused: " + seedObstacle(failure).Error()
 	case len(silent) > 0:
 		return fmt.Sprintf("gets no answer from %s, where a cluster may exist; start all nodes of --join, and check their --gossip-addr", strings.Join(silent, ", "))
 	}
@@ -123,7 +125,7 @@ func (n *Node) awaitFounding(ctx context.Context, set *datadir.BootstrapSet) Adm
 		wait.For(ctx, rand.N(initTimeout/2)) // otherwise the callers would ask again together, for ever
 		return AdminResult{Message: errOtherFounding.Error()}
 	}
-	return AdminResult{Message: "the bootstrap has begun, and waits for " + n.WaitingFor()}
+	return AdminResult{Message: "the bootstrap has begun, and waits for " + n.waitingFor()}
 }
 
 // proposeAll creates a set of all new nodes that this one has met, and agrees to it. From then on,

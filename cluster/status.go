@@ -56,7 +56,9 @@ type Status struct {
 	Leader      string  `json:"leader"`
 	Ready       bool    `json:"ready"`
 	// Problem is why the node is not ready, or what is wrong with its disk.
-	Problem  string `json:"problem,omitempty"`
+	Problem string `json:"problem,omitempty"`
+	// Advice is set if the node cannot join or catch up, and says what to do. Problem ends with it.
+	Advice   string `json:"advice,omitempty"`
 	Restarts uint64 `json:"raft_restarts"`
 	// Disk is nil unless the data directory has a fault, or was healed within the last day.
 	Disk   *DiskState `json:"disk,omitempty"`
@@ -157,17 +159,7 @@ func (n *Node) status() Status {
 	if n.cfg.Vitals != nil {
 		st.Vitals = n.cfg.Vitals()
 	}
-	if err := n.Ready(); err != nil {
-		st.Problem = err.Error()
-	}
-	st.Ready = st.Problem == ""
-	if st.Ready {
-		st.Problem = n.group.impaired()
-	}
-	st.Disk = n.diskState()
-	if st.Disk.Troubled() {
-		st.Problem = st.Disk.String()
-	}
+	n.addProblem(&st)
 	leader, _, _, _ := n.group.Leader()
 	st.Leader = datadir.NameOf(leader)
 	trip, _ := n.RoundTrip(leader)
@@ -184,6 +176,26 @@ func (n *Node) lastBackup() (ended time.Time, node string) {
 		return own, datadir.NameOf(n.ID())
 	}
 	return stored.Ended, stored.Node
+}
+
+// addProblem sets Ready, Disk, Problem and Advice. Of several problems, it names the nearest cause.
+func (n *Node) addProblem(st *Status) {
+	err := n.Ready()
+	st.Ready = err == nil
+	if st.Ready {
+		st.Problem = n.group.impaired()
+		err = n.group.snapshotObstacle()
+	}
+	st.Disk = n.diskState()
+	o, hindered := errors.AsType[*obstacle](err)
+	switch {
+	case st.Disk.Troubled() && (st.Disk.Stage != StageCopying || !hindered):
+		st.Problem = st.Disk.String()
+	case hindered:
+		st.Problem, st.Advice = err.Error(), o.advice
+	case err != nil:
+		st.Problem = err.Error()
+	}
 }
 
 // raftStatus does the same as RaftStatus. The caller must hold n.serving.
@@ -300,7 +312,7 @@ func (st *Status) addHealth(h *Health) {
 	st.Behind, st.MayStop = h.Nodes[i].Behind, h.Nodes[i].MayStop
 	st.Ready = st.Ready && h.Nodes[i].Problem == ""
 	switch behind := fmt.Sprintf("%d entries behind", st.Behind); {
-	case st.Role == RoleUnreachable:
+	case st.Role == RoleUnreachable, st.Advice != "":
 	case st.Behind > readyLag && st.Problem != "":
 		st.Problem += ", " + behind
 	case st.Behind > readyLag:
@@ -336,7 +348,7 @@ func (n *Node) Ready() error {
 	case id.ClusterID == "" && refusal != "":
 		return errors.New(refusal)
 	case id.ClusterID == "":
-		return errors.New("the node is in no cluster yet")
+		return n.whyNoCluster()
 	case n.group.quarantine.takesPart() != nil:
 		if disk := n.diskState(); disk != nil {
 			return errors.New(disk.String())
@@ -356,10 +368,7 @@ func (n *Node) Ready() error {
 		return errors.New("the node was elected and is applying older entries")
 	}
 	if _, _, _, ok := n.group.Leader(); !ok {
-		if n.group.divergence.found() != nil {
-			return fmt.Errorf(`%w, and the nodes have two histories: start all voters, or stop all nodes and run "raftcask recover DIR..."`, ErrNoLeader)
-		}
-		return ErrNoLeader
+		return n.whyNoLeader()
 	}
 	return nil
 }

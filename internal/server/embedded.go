@@ -83,9 +83,6 @@ func (g *Embedded) Serves(ctx context.Context) error {
 		return err
 	}
 	node := s.node.Load()
-	if node.Live() == nil && node.ClusterID() == "" {
-		return errors.New("the node is in no cluster yet: it waits for " + node.WaitingFor())
-	}
 	if err := node.Ready(); err != nil {
 		return err
 	}

@@ -1,7 +1,8 @@
 package server
 
 // This file finds out why other nodes cannot reach this one: before the start from the settings, and
-// afterwards from the absence of their requests. The log, --check, init and doctor show the result.
+// afterwards from the absence of their requests. The log, --check, /readyz, init and doctor show the
+// result.
 
 import (
 	"cmp"
@@ -32,6 +33,22 @@ func (r *reachability) describeObstacle() string {
 		return f.Text + ". " + strings.TrimSuffix(f.Remedy, ".")
 	}
 	return ""
+}
+
+// withNetworkCause adds to the reason why the node is not ready what keeps it from the other nodes.
+func (s *Server) withNetworkCause(notReady error) error {
+	if obstacle := s.reach.describeObstacle(); obstacle != "" {
+		return fmt.Errorf("%w; %s", notReady, obstacle)
+	}
+	if s.hasMet() {
+		return notReady
+	}
+	for _, other := range s.view.Latest().Nodes {
+		if other.RaftID != s.nodeID {
+			return fmt.Errorf("%w; it reaches no other node, for example %s %s", notReady, other.ID, other.Problem)
+		}
+	}
+	return notReady
 }
 
 // loopbackFindings returns the settings that keep a port on loopback, probably by mistake. hopeless
@@ -145,8 +162,8 @@ func (s *Server) warnOfLoopback(ctx context.Context) {
 // takes some seconds to accept the new address.
 const unreachedLooks = 5
 
-// lookAtReachability reports a node whose address has not worked since its start. A later silence
-// is a failure of the network, and no mistake in the settings.
+// lookAtReachability reports a node that reaches others, and is not reached. If its address has
+// worked since the start, the settings are not to blame.
 func (w *settingsWatch) lookAtReachability() {
 	asked := w.reach.asked.Swap(false)
 	if asked {
@@ -159,19 +176,25 @@ func (w *settingsWatch) lookAtReachability() {
 	if err := w.reach.choice.Save(w.cfg.Host.Disk(), w.cfg.DataDir, confirmed); err != nil {
 		w.log.Debug("cannot save the advertised address; trying again", "error", err)
 	}
-	if asked || confirmed {
-		w.reach.obstacle.Store(nil)
-		return
-	}
-	if w.hasMet() {
+	if !asked && w.hasMet() {
 		w.unreached++
+	} else if confirmed {
+		w.unreached = 0 // in a partition, nobody answers and nobody asks
 	}
-	if w.unreached >= unreachedLooks {
+	switch unreached := w.unreached >= unreachedLooks; {
+	case unreached && confirmed:
+		w.reach.obstacle.Store(&vitals.Ignored{
+			Harmful: true, Text: "this node reaches others, but they no longer reach it at its advertised address " + w.advertised.peer,
+			Remedy: "If the machine has lost that address, restart the node. Otherwise check the firewall.",
+		})
+	case unreached:
 		w.reach.choice.NoteUnreached()
 		w.reach.obstacle.CompareAndSwap(nil, &vitals.Ignored{
 			Harmful: true, Text: "this node reaches others, but none has reached it at its advertised address " + w.advertised.peer,
 			Remedy: "Set --peer-addr and --gossip-addr, or behind NAT --peer-advertise, to an address that they reach, and check the firewall.",
 		})
+	case asked || confirmed:
+		w.reach.obstacle.Store(nil)
 	}
 	if obstacle := w.reach.obstacle.Load(); obstacle != nil {
 		w.found = append(w.found, *obstacle)

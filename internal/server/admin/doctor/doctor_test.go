@@ -93,6 +93,8 @@ func TestFindings(t *testing.T) {
 		}},
 		{"data in memory", n2(func(n *node) { n.Vitals.Volatile = "tmpfs" }), []string{"action syncs [n2] the data directory is on tmpfs"}},
 		{"a full disk", n2(func(n *node) { n.Problem = "its disk is full" }), []string{"action nodes [n2] its disk is full -> Enlarge"}},
+		{"an obstacle", n2(func(n *node) { n.Problem, n.Advice = "it has no room. Make some", "Make some" }), []string{"action nodes [n2] it has no room -> Make some."}},
+		{"a snapshot", n2(func(n *node) { n.Problem = "it is receiving a snapshot" }), []string{"action nodes [n2] it is receiving a snapshot -> A node that was away"}},
 		{"damage", n2(func(n *node) { n.Problem = "it has damaged data" }), []string{"action nodes [n2] it has damaged data -> Check the disk"}},
 		{"behind", n2(func(n *node) { n.Problem = "9999 entries behind" }), []string{"action nodes [n2] 9999 entries behind -> A node that was away"}},
 		{"recovered", n2(func(n *node) { n.Recovered = "c2" }), []string{`action nodes [n2] "raftcask recover" has made cluster c2`}},

@@ -34,30 +34,33 @@ func newNews(log *slog.Logger, self string) *news {
 
 // look compares the status with the previous one.
 func (n *news) look(now time.Time, status *cluster.ClusterStatus) {
-	if status.ClusterID == "" {
-		return // the node is in no cluster yet, which is logged elsewhere
-	}
 	if status.Leader != "" && status.Leader != n.leader && status.Leader != n.self {
 		n.log.Info("following a leader", "leader", status.Leader)
 	}
 	n.leader = status.Leader
-	n.tell(now, "leader", status.Leader == "", "no leader is known: this node takes no writes", "a leader is known again")
+	member := status.ClusterID != "" // otherwise package cluster logs what this node waits for
+	n.tell(now, "leader", member && status.Leader == "", "no leader is known: this node takes no writes", "a leader is known again")
 	seen := map[string]bool{"leader": true, "self": true}
 	for i := range status.Nodes {
 		st := &status.Nodes[i]
+		if member && st.Advice != "" { // a key of its own, so that a lesser problem before it does not delay the line
+			about := "obstacle " + st.RaftID + st.Advice
+			seen[about] = true
+			n.tell(now, about, true, "a node cannot catch up", "", "member", st.ID, "problem", st.Problem)
+		}
 		if st.ID == n.self {
 			n.tell(now, "self", st.Problem != "" && status.Leader != "", "this node is not well", "this node is well again", "problem", st.Problem)
 			continue
 		}
 		seen[st.RaftID] = true
-		n.tell(now, st.RaftID, st.Role == cluster.RoleUnreachable, "a node does not answer", "a node answers again", "member", st.ID)
+		n.tell(now, st.RaftID, st.Role == cluster.RoleUnreachable, "a node does not answer", "a node answers again", "member", st.ID, "problem", st.Problem)
 		seen["disk "+st.RaftID] = true
 		if st.Role != cluster.RoleUnreachable {
 			n.tell(now, "disk "+st.RaftID, st.Disk.Troubled(), "the data directory of a node has a fault", "the data directory of a node is in order again", "member", st.ID, "problem", st.Problem)
 		}
 	}
 	for about := range n.troubles {
-		if !seen[about] { // that node has left the cluster
+		if !seen[about] { // that node has left the cluster, or its obstacle is gone
 			delete(n.troubles, about)
 		}
 	}
