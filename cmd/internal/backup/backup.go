@@ -7,7 +7,7 @@
 //
 // The node holds a checkpoint and serves its bytes (internal/server/admin/backups). The engine
 // copies and verifies them with the code of a local backup. This package joins the two, and lets
-// the copy yield to writers (yield.go).
+// the copy yield to writers (cli.Yielder).
 //
 // With --follow it also copies the log (follow.go) into a continuous backup (continuous.go), from
 // which restore replays it (replay.go). inspect.go shows what a backup holds, and keys.go brings
@@ -285,7 +285,7 @@ func (j *job) runOnce(cmd *cobra.Command, options client.Options, save func(cont
 	case err != nil:
 		return fmt.Errorf("back up into %s: %w; no earlier backup was harmed", dest, err)
 	}
-	if rested := s.yielder.rested; rested > 0 {
+	if rested := s.yielder.Rested; rested > 0 {
 		cli.Say(stderr, "the backup yielded to writers for %v; with --full-speed it does not", rested.Round(time.Millisecond))
 	}
 	if dest == stream && isDiscarded(stdout) {
@@ -426,7 +426,7 @@ func (s *source) copy(ctx context.Context, save func(*engine.RemoteCheckpoint) (
 		Progress: func(d, t int64) {
 			done.Store(d)
 			total.Store(t)
-			s.yielder.rest(ctx)
+			s.yielder.Rest(ctx)
 		},
 	}
 	progress := cli.ShowProgress(s.stderr, func() string {

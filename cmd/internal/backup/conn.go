@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/client"
+	"github.com/raftcask/raftcask/cmd/internal/cli"
 )
 
 const (
@@ -26,7 +27,7 @@ type conn struct {
 	asked   []part          // requests whose replies are not read yet, oldest first
 	// If withIndex is true, each read also asks how far the node's log is, and tells the yielder.
 	withIndex bool
-	yielder   yielder
+	yielder   cli.Yielder
 }
 
 // part is a range of a segment.
@@ -159,7 +160,7 @@ func (c *conn) receive() ([]byte, error) {
 		}
 		data, isData := reply[0].([]byte)
 		if index, isIndex := reply[1].(int64); isData && isIndex {
-			c.yielder.note(index)
+			c.yielder.Note(index)
 			return data, nil
 		}
 	}

@@ -1,4 +1,4 @@
-package backup
+package cli
 
 import (
 	"testing"
@@ -7,18 +7,18 @@ import (
 	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
-// TestBackupYieldsOnlyWhileClientsWrite runs in simulated time.
-func TestBackupYieldsOnlyWhileClientsWrite(t *testing.T) {
+// TestLongCommandYieldsOnlyWhileClientsWrite runs in simulated time.
+func TestLongCommandYieldsOnlyWhileClientsWrite(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
-		var y yielder
+		var y Yielder
 		step := func(what string, work time.Duration, index int64, want time.Duration) {
 			t.Helper()
 			time.Sleep(work)
-			y.note(index)
+			y.Note(index)
 			began := time.Now()
-			y.rest(t.Context())
+			y.Rest(t.Context())
 			if got := time.Since(began); got != want {
-				t.Errorf("%s: the backup rests for %v, want %v", what, got, want)
+				t.Errorf("%s: it rests for %v, want %v", what, got, want)
 			}
 		}
 		step("the first step", time.Millisecond, 7, 0)
