@@ -2,6 +2,7 @@ package command_test
 
 import (
 	"bytes"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -115,6 +116,25 @@ func TestLengthOfAFieldDoesNotCostItsValue(t *testing.T) {
 	for line, most := range map[string]int64{"HSTRLEN h long": size, "MEMORY USAGE h": size + 1000} {
 		if got := w.run(w.call(line)).Int(); got < size || got > most || w.bytes > size/10 {
 			t.Errorf("%s: %d after reading %d bytes", line, got, w.bytes)
+		}
+	}
+}
+
+// An estimate from a few leaves, as that of MEMORY USAGE, misses an element that is much longer than
+// the others.
+func TestRangeWithSizesCountsEveryNodeAndReadsNoLeaf(t *testing.T) {
+	const long, short = 1 << 20, 3000
+	for _, add := range []string{"HSET k f%d %s", "RPUSH k %d %s", "SADD k %d %s", "ZADD k %d %s", "XADD k %d-1 f %s"} {
+		w := &weighed{Memory: commandtest.New(), element: bytes.Repeat([]byte("a"), long)}
+		w.run(w.call(fmt.Sprintf(add, 1, "*")))
+		for i := range short {
+			w.run(w.call(fmt.Sprintf(add, i+2, fmt.Sprintf("%040d", i))))
+		}
+		var want int64
+		w.Scan(0, w.Len(), func(key []byte, m command.Meta) { want += int64(2*len(key) + m.ValueLen + 40) })
+		got := w.run(w.call("RANGE k SIZES")).Elems()[2].Elems()[0].Elems()[1].Int()
+		if got != want || got < long+40*short || w.bytes > 40*short/4 {
+			t.Errorf("%s: %d after reading %d bytes, and the records have %d", add, got, w.bytes, want)
 		}
 	}
 }

@@ -13,8 +13,8 @@ import (
 )
 
 var rangeRows = []*Spec{
-	row("range", -2, ReadAll, read, oneKey(reads|prefixed), "generic", "7.4.0", "prefix [AFTER key] [COUNT count] [NOVALUES] [SEPARATOR text]",
-		"List keys that begin with a prefix, in order, with their values and revisions.", runRange, Walks, differs("Redis lacks this command.")),
+	row("range", -2, ReadAll, read, oneKey(reads|prefixed), "generic", "7.4.0", "prefix [AFTER key] [COUNT count] [NOVALUES|SIZES] [SEPARATOR text]",
+		"List keys that begin with a prefix, in order, with their revisions, and their values or their bytes on disk.", runRange, Walks, differs("Redis lacks this command.")),
 	delPrefix,
 }
 
@@ -72,7 +72,7 @@ const (
 type page struct {
 	prefix, from, separator []byte
 	count                   int
-	values                  bool
+	values, sizes           bool
 
 	entries []pageEntry
 	bytes   int
@@ -80,17 +80,18 @@ type page struct {
 }
 
 type pageEntry struct {
-	key      []byte
-	revision uint64 // 0 for a folder
-	hasValue bool
-	kind     keyspace.Kind
-	value    []byte // nil until readValues
+	key       []byte
+	revision  uint64 // 0 for a folder
+	hasValue  bool
+	kind      keyspace.Kind
+	value     []byte // nil until readValues
+	diskBytes int64  // 0 for a folder; that of a tree lacks its nodes until measureTrees
 }
 
 // runRange returns the page's revision, whether more keys follow, and key, value and revision of
 // each key. With SEPARATOR, keys that have the separator after the prefix are cut off behind it.
 // They appear as one folder, which has no value, and revision 0. Revisions are -1 as in GETREV.
-// A collection has no value either.
+// A collection has no value either. With SIZES, each key has its bytes on disk in place of its value.
 func runRange(tx Tx, args [][]byte) Reply {
 	p, exhausted := parseRange(args)
 	var revision uint64
@@ -111,10 +112,16 @@ func runRange(tx Tx, args [][]byte) Reply {
 	if err != nil {
 		return walkFailed(tx, err)
 	}
+	if p.sizes {
+		p.measureTrees(tx)
+	}
 	entries, fields := make([]Reply, len(p.entries)), make([]Reply, 3*len(p.entries))
 	for i, e := range p.entries {
 		entry := fields[3*i:][:3:3]
 		entry[0], entry[1], entry[2] = Bulk(e.key), bulkOrNil(e.value, e.hasValue), Int(int64(e.revision))
+		if p.sizes && e.diskBytes > 0 {
+			entry[1] = Int(e.diskBytes)
+		}
 		entries[i] = Array(entry...)
 	}
 	more := Int(0)
@@ -132,6 +139,9 @@ func parseRange(args [][]byte) (p *page, exhausted bool) {
 		switch hasArg := i+1 < len(args); {
 		case IsWord(args[i], "NOVALUES"):
 			p.values = false
+			continue
+		case IsWord(args[i], "SIZES"):
+			p.values, p.sizes = false, true
 			continue
 		case hasArg && IsWord(args[i], "AFTER"):
 			last, p.from = args[i+1], after(args[i+1])
@@ -174,7 +184,7 @@ func (p *page) folderOf(key []byte) []byte {
 }
 
 func (p *page) add(key []byte, m Meta) (step Step) {
-	e, size := pageEntry{key: key, revision: m.Version, kind: m.Kind}, len(key)
+	e, size := pageEntry{key: key, revision: m.Version, kind: m.Kind, diskBytes: diskBytes(len(key), m.ValueLen)}, len(key)
 	if folder := p.folderOf(key); folder != nil {
 		e, size = pageEntry{key: folder}, len(folder)
 		step.Seek = keyspace.PrefixEnd(folder)
@@ -217,6 +227,42 @@ func (p *page) readValues(tx Tx, records [][]byte) error {
 	}
 	return nil
 }
+
+// diskBytes returns the space of a record in its segment and in the hint file, which has the key again.
+func diskBytes(keyLen, valueLen int) int64 {
+	const headerBytes = 40 // of both, without an expiry time
+	return int64(2*keyLen + valueLen + headerBytes)
+}
+
+// measureTrees adds the nodes of each tree to its entry. That comes after the walk, because commits
+// wait for a walk. The page ends early after maxPageKeys nodes, but a tree is measured whole.
+func (p *page) measureTrees(tx Tx) {
+	nodes := 0
+	for i := range p.entries {
+		e := &p.entries[i]
+		if nodes >= maxPageKeys {
+			p.entries, p.more = p.entries[:i], true
+			return
+		}
+		if !isTree(e.kind) {
+			continue
+		}
+		holdSnapshot(tx)
+		head, meta, found := fetchAny(tx, e.key)
+		if !found { // it existed during the walk
+			continue
+		}
+		e.diskBytes = diskBytes(len(e.key), meta.ValueLen)
+		if isTree(meta.Kind) {
+			newCollection(tx, e.key, meta.Kind.Type(), head).Measure(func(keyLen, valueLen int) {
+				nodes++
+				e.diskBytes += diskBytes(keyLen, valueLen)
+			})
+		}
+	}
+}
+
+func isTree(kind keyspace.Kind) bool { return kind == keyspace.Pieces || kind&keyspace.HasNodes != 0 }
 
 // One step of DELPREFIX writes a tombstone for each key into one entry. A node that applies the
 // entry answers nobody meanwhile.

@@ -38,3 +38,34 @@ func (t *Tree) ItemBytes() int64 {
 	}
 	return sum / max(samples, 1)
 }
+
+// Measure passes the lengths of each record of a saved tree to note, except those of the head. It
+// reads the inner nodes but no leaf, and keeps none of them. The store must be Partial.
+func (t *Tree) Measure(note func(keyLen, valueLen int)) {
+	store, ok := t.store.(Partial)
+	if !ok {
+		panic("BUG: the store cannot tell the size of a record")
+	}
+	t.measure(t.root, store, note)
+}
+
+func (t *Tree) measure(n *node, store Partial, note func(keyLen, valueLen int)) {
+	if disk := t.coldDisk(); disk != nil && n.level > 1 {
+		for i := range n.numChildren() {
+			disk.Fetch(t.keyOf(new(n.entry(i))))
+		}
+	}
+	for i := range n.numChildren() {
+		c := n.entry(i)
+		key := t.keyOf(&c)
+		note(len(key), store.Size(key))
+		if n.level == 1 {
+			continue
+		}
+		below := t.peek(n, i, asWhole, nil)
+		t.measure(below, store, note)
+		if c.node == nil {
+			recycle(below)
+		}
+	}
+}
