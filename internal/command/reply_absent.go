@@ -21,7 +21,7 @@ var absent = []struct{ names, reason string }{
 		"sentinel|pending-scripts sentinel|set sentinel|simulate-failure", "Raft watches the nodes; raftcask cluster status shows what it sees"},
 	{"swapdb", "leases and the HTTP API are bound to database 0; use MOVE, or RENAME in a transaction"},
 	{"module|load module|loadex module|unload", "there are no modules; FUNCTION LOAD adds code in Lua"},
-	{"object|freq object|idletime", "nothing is evicted, so reads leave no trace; give keys an EXPIRE that each use renews, and find large ones with MEMORY USAGE"},
+	{"object|freq object|idletime", "nothing is evicted, so reads leave no trace; give keys an EXPIRE that each use renews, and find large ones with raftcask list --largest"},
 	{"latency|doctor latency|graph", "the node records no spikes; see LATENCY HISTOGRAM, SLOWLOG and raftcask doctor"},
 	{"memory|malloc-stats memory|purge", "there is no jemalloc, and free memory is returned by itself; see MEMORY STATS"},
 	{"script|debug", "a script cannot be halted in a replicated write; use redis.log"},

@@ -15,12 +15,14 @@ import (
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/cmd/internal/cli"
 	"github.com/raftcask/raftcask/cmd/internal/snapshot"
+	"github.com/raftcask/raftcask/internal/sys/flagset"
 )
 
 // NewList returns the command "list".
 func NewList() *cobra.Command {
 	c := cli.Connection{OnKeys: true}
 	var o snapshot.Options
+	var largest int
 	cmd := c.Command(true, "list [PREFIX]", "List the keys that begin with a prefix, in order",
 		`List the keys that begin with a prefix, in order, one on each line. They are one
 consistent snapshot, so the output begins when all are read; a long listing waits in
@@ -29,9 +31,22 @@ collection shows its type and its present length; "raftcask get" prints its memb
 
 JSON has one object for each line, with "key", "value" and "revision"; bytes that are
 not UTF-8 are in "key_base64" and "value_base64" instead. With --values, it also has
-"raftcask_expires_at", "flags" and "lease", if the key has them.`,
+"raftcask_expires_at", "flags" and "lease", if the key has them.
+
+--largest N shows what fills the disk: the N largest keys of one database, the largest
+first. With --separator, a folder counts as the sum of its keys; give it as the prefix
+to look inside. A size is the space on each node's disk, without old versions. The keys
+are measured page by page, not as one snapshot, and more slowly while others write.
+JSON then has "key", "bytes" and "type", and the "length" of a collection or the number
+of "keys" in a folder.`,
 		func(cmd *cobra.Command, sdk *client.Client, args []string) error {
 			prefix, asJSON := strings.Join(args, ""), c.Output == cli.JSON
+			if largest > 0 && o.Values {
+				return cli.Usagef(`list: --largest prints no values: leave --values out, and read a key with "raftcask get"`)
+			}
+			if largest > 0 {
+				return listLargest(cmd, sdk, &c, newRanking(largest, prefix, o.Separator))
+			}
 			o.Database, o.Prefixes, o.Details = c.Database, []string{prefix}, o.Values && asJSON
 			if o.Values && prefix == "" {
 				if err := cli.ProtectOutput(cmd); err != nil {
@@ -52,6 +67,9 @@ not UTF-8 are in "key_base64" and "value_base64" instead. With --values, it also
 	cmd.ValidArgsFunction = completeKeys(&c)
 	cmd.Flags().BoolVar(&o.Values, "values", false, "print the values too")
 	cmd.Flags().StringVar(&o.Separator, "separator", "", "show keys that have this `text` after the prefix as one folder")
+	cmd.Flags().Var(flagset.Count(&largest, 1, maxLargest), "largest", fmt.Sprintf("show only this `number` of the largest keys or folders, with their sizes; at most %d", maxLargest))
+	_ = cmd.RegisterFlagCompletionFunc("largest", cobra.NoFileCompletions) // the flag exists
+	_ = cmd.RegisterFlagCompletionFunc("separator", cobra.FixedCompletions([]string{"/", ":"}, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
 
