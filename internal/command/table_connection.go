@@ -21,7 +21,7 @@ var connectionRows = []*Spec{
 		row("client|info", 2, Connection, "loading stale", noKeys, "connection", "6.2.0", "", "Describe this connection.", nil),
 		row("client|kill", -3, Connection, admin, noKeys, "connection", "2.4.0", "address | filter value [filter value ...]", "Close connections, by ID, ADDR, LADDR, USER, TYPE or MAXAGE; SKIPME NO includes this one.", nil,
 			differs("Without ID, USER or --redis-mode single, it covers the connections of one node. With USER, it fails if a member does not answer.")),
-		row("client|list", -2, Connection, admin, noKeys, "connection", "2.4.0", "[TYPE (NORMAL|MASTER|REPLICA|PUBSUB)] [ID id [id ...]]", "Describe all connections, or some.", nil, ownClients),
+		row("client|list", -2, Connection, admin, noKeys, "connection", "2.4.0", "[TYPE (NORMAL|MASTER|REPLICA|PUBSUB)] [ID id [id ...]] [COUNTS]", "Describe all connections, or some. COUNTS, which Redis lacks, gives a short line for each connection of this node, with the number of its commands.", nil, ownClients),
 		row("client|no-evict", 3, Connection, admin, noKeys, "connection", "7.0.0", "(ON|OFF)", "When the clients' memory is full, close this connection after all others.", nil),
 		row("client|no-touch", 3, Connection, "loading stale", noKeys, "connection", "7.2.0", "(ON|OFF)", "Accepted; reading does not change a key.", nil, differs("It has no effect.")),
 		row("client|pause", -3, Connection, admin, noKeys, "connection", "3.0.0", "milliseconds [WRITE|ALL]", "Let the clients of this node wait before they read or write.", nil, differs("It pauses one node. Commands of the SDK are refused after 1.5 s, so that it tries another node.")),

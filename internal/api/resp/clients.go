@@ -30,11 +30,14 @@ func clientsOfType(t []byte) (clientFilter, *command.Reply) {
 	return nil, new(command.Err("ERR Unknown client type '" + string(t[:min(len(t), 128)]) + "'"))
 }
 
-// clientList answers CLIENT LIST [TYPE type | ID id …].
+// clientList answers CLIENT LIST [TYPE type | ID id … | COUNTS].
 func (s *Server) clientList(c *session, spec *command.Spec, line [][]byte) command.Reply {
 	keep, elsewhere := clientFilter(func(*session) bool { return true }), s.cfg.SingleRedis
+	describe, nameBytes := (*session).describe, math.MaxInt
 	switch args := line[2:]; {
 	case len(args) == 0:
+	case len(args) == 1 && command.IsWord(args[0], "COUNTS"):
+		describe, nameBytes, elsewhere = (*session).describeCounts, listedNameBytes, false
 	case len(args) == 2 && command.IsWord(args[0], "TYPE"):
 		ofType, bad := clientsOfType(args[1])
 		if bad != nil {
@@ -63,12 +66,12 @@ func (s *Server) clientList(c *session, spec *command.Spec, line [][]byte) comma
 		c.weigh(list.Cap())
 		return !c.quit
 	}
-	now, nameBytes := time.Now(), math.MaxInt
+	now := time.Now()
 	if c == nil {
 		nameBytes = maxPassedName
 	}
 	for _, other := range s.list() {
-		if keep(other) && !add(other.describe(now, nameBytes)) {
+		if keep(other) && !add(describe(other, now, nameBytes)) {
 			return errLongList
 		}
 	}

@@ -317,10 +317,6 @@ func (c *session) describe(now time.Time, nameBytes int) string {
 	for _, name := range []*string{&info.name, &info.libName, &info.libVer} {
 		*name = (*name)[:min(len(*name), nameBytes)]
 	}
-	cmd := "NULL"
-	if spec := c.lastSpec.Load(); spec != nil {
-		cmd = spec.Name
-	}
 	state := c.listener.State()
 	subs := state.Subscriptions
 	flags := listenerFlags(state)
@@ -332,7 +328,7 @@ func (c *session) describe(now time.Time, nameBytes int) string {
 		"qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=%d tot-mem=%d events=r cmd=%s user=%s redir=%d "+
 		"resp=%d lib-name=%s lib-ver=%s\n",
 		c.id, c.conn.RemoteAddr(), c.conn.LocalAddr(), info.name, seconds(now.Sub(c.created)), seconds(idle),
-		flags, info.db, subs[pubsub.Channel], subs[pubsub.Pattern], subs[pubsub.Shard], c.out.Pending(), c.client.Memory.Held(), cmd, info.user,
+		flags, info.db, subs[pubsub.Channel], subs[pubsub.Pattern], subs[pubsub.Shard], c.out.Pending(), c.client.Memory.Held(), c.lastCommand(), info.user,
 		redirection(state.Tracking), info.proto, info.libName, info.libVer)
 }
 

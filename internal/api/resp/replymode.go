@@ -65,7 +65,7 @@ func (c *session) wantsReply() bool { return !c.mute && c.skip == 0 }
 // place in replies. As in Redis, the array announces all its elements but lacks the silenced ones.
 // Redisson relies on that: the OK of its next CLIENT REPLY ON completes the array.
 func (c *session) sayWithModes(commands int, replies []command.Reply, modes map[int]replyMode) {
-	c.srv.commands.Add(1)
+	c.countCommands(1)
 	if c.wantsReply() {
 		c.out.BeginArray(commands)
 	}

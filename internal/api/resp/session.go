@@ -88,6 +88,7 @@ type session struct {
 	administered    atomic.Bool                  // it has run an administrator's command there; shared
 	lastActive      atomic.Int64                 // Unix ms; shared
 	lastSpec        atomic.Pointer[command.Spec] // shared
+	commands        atomic.Uint64                // how many the client has sent; shared
 	profile         profile                      // shared
 	listener        *pubsub.Listener             // shared
 }
@@ -538,7 +539,7 @@ func (c *session) finishBatch() {
 	if len(c.batch.order) == 0 {
 		return
 	}
-	c.srv.commands.Add(uint64(len(c.batch.order)))
+	c.countCommands(len(c.batch.order))
 	var replies []command.Reply // not rendered yet
 	run := func() {
 		replies = c.exec(&c.batch.calls)
