@@ -73,7 +73,7 @@ var kinds = func() map[string]kind {
 
 // readsOfNode has the commands that change nothing, besides those in readsOfData.
 const readsOfNode = "CLUSTER|COUNTKEYSINSLOT CLUSTER|GETKEYSINSLOT CONFIG|GET ECHO FUNCTION|DUMP FUNCTION|LIST " +
-	"FUNCTION|STATS INFO PING RAFTCASK|MEMBERS RAFTCASK|STATUS ROLE SCRIPT|EXISTS TIME"
+	"FUNCTION|STATS INFO PING RAFTCASK|MEMBERS RAFTCASK|OVERVIEW RAFTCASK|STATUS ROLE SCRIPT|EXISTS TIME"
 
 // quickCommands are worth a place on the shared connections. A command that is missing here works
 // as well, on a connection of its own.

@@ -64,6 +64,10 @@ func TestMistakesInTheCommandLine(t *testing.T) {
 		{"set a b --ttl -5s", []string{`"--ttl"`, "positive"}},
 		{"get a --addr non:sense", []string{`"--addr"`, "non:sense"}},
 		{"get a --timeout 0", []string{`"--timeout"`}},
+		{"list --largest 10001", []string{`"--largest"`, "from 1 to 10000"}},
+		{"list --largest 5 --values", []string{"leave --values out"}},
+		{"top --interval 1ms", []string{"--interval", "from 100ms to 1h"}},
+		{"top --count -1", []string{`"--count"`}},
 		{"cluster leave", []string{"name the node"}},
 		{"cluster remove", []string{"takes ID"}},
 		{"serve --non-voter --bootstrap-expect 1", []string{"--non-voter"}},
@@ -109,7 +113,7 @@ func TestVersion(t *testing.T) {
 
 func TestNobodyAnswersIsAFailure(t *testing.T) {
 	addr := rig.FreeAddr(t)
-	for _, args := range []string{"get a", "set a b", "del a", "cluster status"} {
+	for _, args := range []string{"get a", "set a b", "del a", "cluster status", "top", "list --largest 1"} {
 		code, stdout, stderr := raftcask(t, "", append(strings.Fields(args), "--addr", addr, "--timeout", "200ms")...)
 		if _, last, hinted := strings.Cut(stderr, "still trying\n"); hinted { // the hint comes after some time
 			stderr = last

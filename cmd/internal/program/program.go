@@ -8,8 +8,8 @@
 //
 // This package only lists the subcommands. Below it are serve (one node), kv (get, set, del, list
 // and watch) and admin (cluster and doctor). Beside it are dev (a cluster on this machine), cask (a
-// store's files), bulk (import, export and verify), shell (do), locked (lock), backup, bench and
-// kubernetes (for the Helm chart). All subcommands share package cli, and follow four rules:
+// store's files), bulk (import, export and verify), shell (do), locked (lock), top, backup, bench
+// and kubernetes (for the Helm chart). All subcommands share package cli, and follow four rules:
 //
 //   - Results go to stdout, everything else to stderr, so that output can be piped.
 //   - The exit code is 0 for done, 1 for refused or failed, 2 for a mistake in the command line or
@@ -42,6 +42,7 @@ import (
 	"github.com/raftcask/raftcask/cmd/internal/locked"
 	"github.com/raftcask/raftcask/cmd/internal/serve"
 	"github.com/raftcask/raftcask/cmd/internal/shell"
+	"github.com/raftcask/raftcask/cmd/internal/top"
 )
 
 // Main runs the command line of this process, and returns its exit code. If buildVersion is empty,
@@ -82,7 +83,7 @@ An OK means that a majority of the nodes has the write on disk.`,
 	}
 	add("Node Commands:", cli.LastFlagWins(serve.New(programVersion())), cli.LastFlagWins(dev.New()), serve.NewSecret(), serve.NewHealth())
 	add("Data Commands:", kv.NewGet(), kv.NewSet(), kv.NewDel(), kv.NewList(), kv.NewWatch(), shell.New(), locked.New())
-	add("Cluster Commands:", admin.NewCluster(), admin.NewDoctor(), bench.New())
+	add("Cluster Commands:", admin.NewCluster(), admin.NewDoctor(), top.New(), bench.New())
 	add("Migration Commands:", bulk.NewImport(), bulk.NewExport(), bulk.NewVerify())
 	add("Backup and Recovery Commands:", backup.New(), backup.NewInspect(), backup.NewRestore(), cask.New(), cask.NewRecover())
 	root.SetVersionTemplate("raftcask {{.Version}}\n")

@@ -1,5 +1,5 @@
 // Package native has what Linux, other Unix systems and Windows do differently: errors, open files,
-// child processes, sockets, and the size of the memory.
+// child processes, sockets, terminals, and the size of the memory.
 //
 //	child, err := native.Start(cmd, native.Tie{Group: true}) // it ends with this process
 //	defer child.Release()
