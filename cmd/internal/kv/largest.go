@@ -26,6 +26,10 @@ type tally struct{ keys, bytes atomic.Int64 }
 
 func listLargest(cmd *cobra.Command, sdk *client.Client, c *cli.Connection, r *ranking) error {
 	ctx := cmd.Context()
+	options, err := c.Options()
+	if err != nil {
+		return err
+	}
 	var sum tally
 	var all atomic.Int64 // the keys of the database, if all are measured
 	progress := cli.ShowProgress(cmd.ErrOrStderr(), func() string {
@@ -40,7 +44,7 @@ func listLargest(cmd *cobra.Command, sdk *client.Client, c *cli.Connection, r *r
 		}
 		return text
 	})
-	err := eachSize(ctx, sdk, r.prefix, func(key string, bytes int64) {
+	err = eachSize(ctx, sdk, options, r.prefix, func(key string, bytes int64) {
 		r.add(key, bytes)
 		sum.keys.Add(1)
 		sum.bytes.Add(bytes)

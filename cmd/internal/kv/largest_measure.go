@@ -20,13 +20,13 @@ const maxPageTime = 10 * time.Minute
 
 // eachSize passes each key with a prefix to visit, in order, with its bytes on disk. A page names
 // the key after which it begins, so the SDK can repeat it at any node. Without the rests, other
-// clients would lose two thirds of their rate.
-func eachSize(ctx context.Context, sdk *client.Client, prefix string, visit func(key string, bytes int64)) error {
+// clients would lose three quarters of their rate. The options are those of sdk.
+func eachSize(ctx context.Context, sdk *client.Client, options client.Options, prefix string, visit func(key string, bytes int64)) error {
 	var yielder cli.Yielder
 	for after := ""; ; {
 		page, err := readSizes(ctx, sdk, prefix, after)
 		if errors.Is(err, client.ErrUnavailable) {
-			page, err = readSlowSizes(ctx, sdk, prefix, after)
+			page, err = readSlowSizes(ctx, sdk, options, prefix, after)
 		}
 		if err != nil {
 			return err
@@ -67,13 +67,18 @@ func readSizes(ctx context.Context, sdk *client.Client, prefix, after string) (s
 
 // readSlowSizes tries a page again with more time, if the cluster answers other requests. A collection
 // of gigabytes takes seconds, and longer if its inner nodes are not cached.
-func readSlowSizes(ctx context.Context, sdk *client.Client, prefix, after string) (sizePage, error) {
+func readSlowSizes(ctx context.Context, sdk *client.Client, options client.Options, prefix, after string) (sizePage, error) {
 	if _, err := sdk.Range(ctx, prefix, client.RangeOptions{Count: 1, NoValues: true}); err != nil {
 		return sizePage{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, maxPageTime)
-	defer cancel()
-	return readSizes(ctx, sdk, prefix, after)
+	// A node finishes a try that was given up, so short tries would slow each other down.
+	options.Timeout, options.AttemptTimeout = maxPageTime, time.Minute
+	patient, err := client.New(options)
+	if err != nil {
+		return sizePage{}, err
+	}
+	defer func() { _ = patient.Close() }() // it has only read
+	return readSizes(ctx, patient, prefix, after)
 }
 
 func parseSizes(reply any, prefix string) (page sizePage, ok bool) {

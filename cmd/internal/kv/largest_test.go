@@ -150,7 +150,7 @@ func TestLargestCountsEachKeyOnceThroughAFailover(t *testing.T) {
 		}
 	})
 	seen := 0
-	err := eachSize(t.Context(), c.Client(), "", func(key string, _ int64) {
+	err := eachSize(t.Context(), c.Client(), client.Options{Addrs: c.Addrs()}, "", func(key string, _ int64) {
 		if want := fmt.Sprintf("k%05d", seen); key != want {
 			t.Fatalf("got %s, want %s", key, want)
 		}
@@ -204,16 +204,17 @@ func TestLargestOutlastsACollectionThatTakesLongerThanTheTimeout(t *testing.T) {
 	c := nodetest.NewCluster(t, 1)
 	write(t, c.Client(), func(b *client.Batch) { b.Do("SET", "k", "v") })
 	var probed atomic.Bool
-	sdk, err := client.New(client.Options{Addrs: c.Addrs(), Timeout: 3 * time.Second, Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
+	options := client.Options{Addrs: c.Addrs(), Timeout: 3 * time.Second, Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
 		return slowSizes{conn, &probed}, err
-	}})
+	}}
+	sdk, err := client.New(options)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer sdk.Close()
 	seen := 0
-	if err := eachSize(t.Context(), sdk, "", func(string, int64) { seen++ }); err != nil || seen != 1 {
+	if err := eachSize(t.Context(), sdk, options, "", func(string, int64) { seen++ }); err != nil || seen != 1 {
 		t.Errorf("%d keys, %v", seen, err)
 	}
 }
