@@ -126,12 +126,16 @@ func TestRangeWithSizesCountsEveryNodeAndReadsNoLeaf(t *testing.T) {
 	const long, short = 1 << 20, 3000
 	for _, add := range []string{"HSET k f%d %s", "RPUSH k %d %s", "SADD k %d %s", "ZADD k %d %s", "XADD k %d-1 f %s"} {
 		w := &weighed{Memory: commandtest.New(), element: bytes.Repeat([]byte("a"), long)}
+		stored := func() (sum int64) {
+			w.Scan(0, w.Len(), func(key []byte, m command.Meta) { sum += int64(2*len(key) + m.ValueLen + 40) })
+			return sum
+		}
+		empty := stored()
 		w.run(w.call(fmt.Sprintf(add, 1, "*")))
 		for i := range short {
 			w.run(w.call(fmt.Sprintf(add, i+2, fmt.Sprintf("%040d", i))))
 		}
-		var want int64
-		w.Scan(0, w.Len(), func(key []byte, m command.Meta) { want += int64(2*len(key) + m.ValueLen + 40) })
+		want := stored() - empty
 		got := w.run(w.call("RANGE k SIZES")).Elems()[2].Elems()[0].Elems()[1].Int()
 		if got != want || got < long+40*short || w.bytes > 40*short/4 {
 			t.Errorf("%s: %d after reading %d bytes, and the records have %d", add, got, w.bytes, want)
