@@ -52,9 +52,7 @@ func (g *Group) belowFloor() string {
 func (s *raftInstance) beginAtFloor(ctx context.Context) {
 	g, id := s.group, s.group.identity.Get()
 	if id.Prepared != nil && id.Prepared.ClusterID == id.ClusterID && id.Format >= keyspace.FloorLevel && g.store.Len() == 0 {
-		s.proposer.Propose(ctx, 1, 0, func(tx *Tx, _ int) {
-			_ = tx.Put(keyspace.Level, keyspace.FormatLevel(keyspace.FloorLevel), 0)
-		})
+		s.proposer.Propose(ctx, 1, 0, func(tx *Tx, _ int) { g.putLevel(tx, keyspace.FloorLevel) })
 	}
 }
 

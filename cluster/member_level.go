@@ -278,7 +278,7 @@ func (l *levels) commit(ctx context.Context, s *raftInstance, term uint64, level
 		if now, _ := s.leading(); now != term {
 			refusal = errors.New("the leader has changed")
 		} else {
-			_ = tx.Put(keyspace.Level, keyspace.FormatLevel(level), 0) // a failure is the operation's outcome
+			l.group.putLevel(tx, level)
 		}
 	})
 	if errs != nil {

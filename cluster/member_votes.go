@@ -299,8 +299,8 @@ func (m *membership) arrangeVotes(ctx context.Context, s *raftInstance) error {
 // vote moves by choice. A standby is then left out if it would be a worse voter (leader_target.go).
 func (m *membership) nextSteps(ctx context.Context, s *raftInstance, c *memberStates) []placement.Step {
 	members, voters := m.electorate(c), c.voters("")
-	steps := placement.Next(members, m.cfg.Voters)
-	repair := len(voters) < m.cfg.Voters || slices.ContainsFunc(voters, func(id string) bool { return c.unfit(id) != "" })
+	steps := placement.Next(members, m.group.maxVoters())
+	repair := len(voters) < m.group.maxVoters() || slices.ContainsFunc(voters, func(id string) bool { return c.unfit(id) != "" })
 	if repair || !slices.ContainsFunc(steps, func(step placement.Step) bool { return step.Votes }) {
 		return steps
 	}
@@ -316,7 +316,7 @@ func (m *membership) nextSteps(ctx context.Context, s *raftInstance, c *memberSt
 			members[i].State = placement.Unwell
 		}
 	}
-	return placement.Next(members, m.cfg.Voters)
+	return placement.Next(members, m.group.maxVoters())
 }
 
 func (m *membership) demote(ctx context.Context, s *raftInstance, id, problem string) error {
@@ -400,7 +400,7 @@ func (m *membership) forgettable(c *memberStates) string {
 		id := string(server.ID)
 		_, answers := c.answers[id]
 		quiet := time.Since(m.conditions[id].since)
-		if server.Suffrage == raft.Voter || answers || quiet < m.cfg.Timing.Replace {
+		if server.Suffrage == raft.Voter || answers || quiet < m.group.replaceAfter() {
 			continue
 		}
 		if quiet >= m.cfg.Timing.Forget {
@@ -420,7 +420,7 @@ func (m *membership) steadyTime() time.Duration { return 5 * m.cfg.Timing.Stable
 
 // electorate describes the members for the decision who votes.
 func (m *membership) electorate(c *memberStates) (members []placement.Member) {
-	timeout := m.cfg.Timing.Replace
+	timeout := m.group.replaceAfter()
 	if len(c.voters(""))%2 == 0 {
 		timeout = m.cfg.Timing.Stable
 	}

@@ -171,8 +171,9 @@ func TestLeaderKeepsItsVote(t *testing.T) {
 // TestSilentStandbysDoNotPileUp: a node that restarts again and again with an empty directory is a
 // new member each time.
 func TestSilentStandbysDoNotPileUp(t *testing.T) {
-	n := &membership{conditions: map[string]condition{}}
-	n.cfg.Timing.Replace, n.cfg.Timing.Forget = time.Minute, time.Hour
+	n := &membership{conditions: map[string]condition{}, group: new(Group)}
+	n.group.SetPolicy(5, time.Minute)
+	n.cfg.Timing.Forget = time.Hour
 	c := statesOf("s")
 	n.conditions["n2"] = condition{well: true, since: time.Now().Add(-2 * time.Hour)} // a standby that is well must stay
 	for i := range maxSilent + 2 {

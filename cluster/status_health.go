@@ -112,7 +112,7 @@ func (m *membership) awaited(c *memberStates) (standbys []string) {
 		}
 	}
 	allWell := c.tolerance(voters) == len(voters)-quorumOf(len(voters))
-	if len(voters) > 2 || m.cfg.Voters < 3 || len(voters)+len(standbys) < 3 || !allWell {
+	if len(voters) > 2 || m.group.maxVoters() < 3 || len(voters)+len(standbys) < 3 || !allWell {
 		return nil
 	}
 	return standbys

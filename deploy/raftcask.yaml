@@ -35,14 +35,16 @@ join: [127.0.0.1:10379]
 #peer-addr: ":9379"
 #gossip-addr: ":10379"
 
-# For programs that are set up for Redis Sentinel: a port that answers as a Sentinel, the master's
-# name, and a mode in which no library takes the nodes for a Redis Cluster.
+# For programs that are set up for Redis Sentinel: a port that answers as a Sentinel, and the master's
+# name.
 #sentinel-addr: ":26379"
 #sentinel-name: mymaster
-#redis-mode: sentinel
+
+# For programs that are written for Redis Cluster.
+#redis-mode: cluster
 
 # A popped element that may not have reached its client returns to its key. Name the keys for which
-# that must not happen, such as semaphores. It must be the same on all nodes.
+# that must not happen, such as semaphores. The cluster stores an edit for all nodes.
 #at-most-once: ["semaphore:*"]
 
 # TLS for clients, on all their ports. The secret protects the traffic between nodes.

@@ -17,7 +17,7 @@ func TestQueuesCanBeProtectedBySettingsOrByAFile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := o.Redeliver.String(); got != "celery*,queue:*" {
+		if got := o.Policy.Redeliver.String(); got != "celery*,queue:*" {
 			t.Errorf("%v gives %q", given, got)
 		}
 	}

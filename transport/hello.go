@@ -24,11 +24,12 @@ const (
 
 	KindSubscribers Kind = 'P' // calls: the counts of Pub/Sub's subscribers
 	KindClients     Kind = 'L' // calls: CLIENT LIST, KILL and UNBLOCK for another node's clients
+	KindPolicy      Kind = 'Y' // calls: the cluster's settings have changed; from feature level 8 on
 )
 
 var kinds = map[Kind]string{
 	KindRaft: "raft", KindConfirm: "confirm", KindForward: "forward", KindControl: "control", KindSecret: "secret",
-	KindSubscribers: "subscribers", KindClients: "clients",
+	KindSubscribers: "subscribers", KindClients: "clients", KindPolicy: "policy",
 }
 
 func (k Kind) valid() bool { return kinds[k] != "" }

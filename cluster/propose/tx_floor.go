@@ -32,9 +32,9 @@ func (p *Proposer) gate() error {
 }
 
 // onlyDeletes reports whether the operation whose effects begin at firstEffect stores nothing but
-// the level.
+// the level, and the first policy of a new cluster.
 func (tx *Tx) onlyDeletes(firstEffect int) bool {
 	return !tx.op.flushes && !slices.ContainsFunc(tx.entry.effects[firstEffect:], func(e effect) bool {
-		return !e.deleted && e.key != string(keyspace.Level)
+		return !e.deleted && e.key != string(keyspace.Level) && e.key != string(keyspace.Policy)
 	})
 }

@@ -10,7 +10,7 @@ import (
 var absent = []struct{ names, reason string }{
 	{"bgrewriteaof bgsave lastsave save", "every write is on disk before its reply; for a copy, run raftcask backup"},
 	{"acl|load acl|save", "the cluster stores its users at each ACL SETUSER; raftcask import reads an ACL file"},
-	{"config|rewrite", "a node never writes its settings; edit the file that --config names"},
+	{"config|rewrite", "CONFIG SET stores the cluster's settings by itself; for those of one node, edit the file that --config names"},
 	{"failover cluster|failover sentinel|failover", "Raft elects the leader; raftcask cluster transfer lets another node lead"},
 	{"psync replconf sync", "Raft replicates, in a form of its own; for a copy in Redis, run raftcask export"},
 	{"replicaof slaveof cluster|forget cluster|meet cluster|replicate cluster|reset sentinel|monitor sentinel|remove sentinel|reset",

@@ -29,7 +29,7 @@ var nodeRows = []*Spec{
 	explained(container(row("config", -2, Server, "", noKeys, "server", "2.0.0", "subcommand [argument ...]", "Read the settings of the node, and change some.", nil, in("admin")),
 		row("config|get", -3, Server, admin, noKeys, "server", "2.0.0", "pattern [pattern ...]", "Show the settings that match a pattern.", nil, differs("It knows only some of the settings of Redis.")),
 		row("config|resetstat", 2, Server, admin, noKeys, "server", "2.0.0", "", "Reset the counters of INFO commandstats, INFO errorstats and LATENCY HISTOGRAM.", nil, Administration),
-		row("config|set", -4, Server, admin, noKeys, "server", "2.0.0", "directive value [directive value ...]", "Change settings of this node until it stops.", nil, Audited, Administration, differs("A change lasts until the node stops, except for notify-keyspace-events, which the cluster stores. There is no CONFIG REWRITE."),
+		row("config|set", -4, Server, admin, noKeys, "server", "2.0.0", "directive value [directive value ...]", "Change settings of the cluster, or of this node until it stops.", nil, Audited, Administration, differs("The cluster stores a change for all nodes, except for the limits of one machine. There is no CONFIG REWRITE."),
 			secretAfter{"REQUIREPASS", "MASTERAUTH"}))), // the node refuses these settings of Redis, but tools try them
 	explained(container(row("raftcask", -2, Server, "noscript loading stale", noKeys, "server", "7.4.0", "subcommand [argument ...]", "Read from one node (READ, READMODE), and describe or change the cluster; see RAFTCASK HELP.", nil, in("admin"), differs("Redis lacks this command.")),
 		row("raftcask|status", 2, Server, admin, noKeys, "server", "7.4.0", "", "Describe every node of the cluster, as JSON.", nil, Administration),

@@ -18,7 +18,7 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// testWait is the Config.LeaderWait of withCluster.
+// testWait is the Policy.LeaderWait of withCluster.
 const testWait = 15 * time.Second
 
 // fakeCluster is a Backend with a real feed, whose leader a test can take away.

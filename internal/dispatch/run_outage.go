@@ -26,6 +26,6 @@ func (c *Client) outageHoldTime() time.Duration {
 	if !lasts {
 		return wait.Forever
 	}
-	longest := max(min(c.OutageWait, c.d.cfg.LeaderWait), wait.Election)
+	longest := max(min(c.OutageWait, c.d.Policy().LeaderWait), wait.Election)
 	return longest - c.budget.Arrival().Sub(since)
 }

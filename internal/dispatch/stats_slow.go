@@ -35,9 +35,10 @@ type slowEntry struct {
 }
 
 const (
-	// defaultSlowerThan is 100 ms: ten times what a write takes on a decent disk.
-	defaultSlowerThan = 100_000
-	defaultSlowLogLen = 128
+	// DefaultSlowerThan is 100 ms: ten times what a write takes on a decent disk.
+	DefaultSlowerThan = 100_000
+	// DefaultSlowLogLen is that of Redis.
+	DefaultSlowLogLen = 128
 	maxSlowArgs       = 32 // as in Redis, like the next two
 	maxSlowArgBytes   = 128
 	shownSlow         = 10
@@ -48,9 +49,12 @@ const (
 // redacted stands for an argument that must not be shown.
 const redacted = "(redacted)"
 
-func (l *slowLog) init() {
-	l.slowerThan.Store(defaultSlowerThan)
-	l.maxLen.Store(defaultSlowLogLen)
+func (l *slowLog) limit(slowerThan, maxLen int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.slowerThan.Store(slowerThan)
+	l.maxLen.Store(maxLen)
+	l.trim()
 }
 
 // look records calls that together took long.

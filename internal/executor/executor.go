@@ -64,7 +64,7 @@ type Executor struct {
 	level     atomic.Int32 // level caches the feature level of this node's data.
 	node      Node         // node may be nil.
 	accounts  Accounts     // accounts may be nil.
-	ownBudget time.Duration
+	ownBudget func() time.Duration
 
 	// ServeForward holds a read lock while it answers. Close takes the write lock for ever.
 	forwarded sync.RWMutex
@@ -87,8 +87,9 @@ type Config struct {
 	ReplyBytes int
 	// Memory limits what commands take together; optional.
 	Memory *headroom.Budget
-	// OwnBudget is --leader-wait, for the wait.Budget that Exec gives the node's own commands.
-	OwnBudget time.Duration
+	// OwnBudget returns leader-wait, for the wait.Budget that Exec gives the node's own commands. Nil
+	// means 0.
+	OwnBudget func() time.Duration
 	// Load is the cluster.Group; optional.
 	Load Load
 	// Disks are those of the cluster.Group; optional.
@@ -131,7 +132,7 @@ func New(c Config) *Executor {
 	large := &largeReplies{bytes: c.ReplyBytes, budget: c.Memory, building: make(chan struct{}, 1), parked: map[uint64]*parkedAnswer{}}
 	e := &Executor{
 		places: new(places),
-		local:  local{c.Group, c.Scripts, c.CPU, newLongCommands(c.Scripts.Time()), large, newDryRuns(c.Group), c.Evaluated, c.Tokens},
+		local:  local{c.Group, c.Scripts, c.CPU, newLongCommands(), large, newDryRuns(c.Group), c.Evaluated, c.Tokens},
 		remote: remote{self: c.Self, group: c.Group, groupID: c.GroupID, peers: c.Peers, changes: c.LeaderChanges, load: cmp.Or[Load](c.Load, noLoad{})},
 		node:   c.Node, accounts: c.Accounts, ownBudget: c.OwnBudget,
 	}
@@ -219,7 +220,11 @@ func (e *Executor) Exec(ctx context.Context, calls []command.Call) []command.Rep
 }
 
 func (e *Executor) newBudget(calls []command.Call, arrival time.Time) *wait.Budget {
-	return new(wait.NewBudget(arrival, e.ownBudget, batchSize(calls), wait.Nobody{}))
+	var limit time.Duration
+	if e.ownBudget != nil {
+		limit = e.ownBudget()
+	}
+	return new(wait.NewBudget(arrival, limit, batchSize(calls), wait.Nobody{}))
 }
 
 func (e *Executor) exec(ctx context.Context, calls []command.Call, budget *wait.Budget) []command.Reply {

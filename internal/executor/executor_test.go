@@ -215,7 +215,7 @@ func (p *fakePeers) Call(ctx context.Context, _ string, _ transport.Kind, _ uint
 func newTestExecutor(g *fakeGroup, peers Peers) *Executor {
 	return &Executor{
 		places: new(places),
-		local:  local{long: newLongCommands(0), group: g},
+		local:  local{long: newLongCommands(), group: g},
 		remote: remote{group: g, peers: peers, load: noLoad{}},
 	}
 }
@@ -305,7 +305,7 @@ func TestKEYSLeavesExpiredKeysOut(t *testing.T) {
 func TestWatchOfAnExpiredKey(t *testing.T) {
 	g := newFakeGroup()
 	g.data["old"], g.expired["old"] = "v", true
-	got := local{long: newLongCommands(0), group: g}.run(t.Context(), []command.Call{command.WatchCall([][]byte{[]byte("old")})}, batchBytes, onlyTry(time.Now().Add(time.Minute)))
+	got := local{long: newLongCommands(), group: g}.run(t.Context(), []command.Call{command.WatchCall([][]byte{[]byte("old")})}, batchBytes, onlyTry(time.Now().Add(time.Minute)))
 	if len(got) != 1 || got[0].String() != "1) (integer) 7\n2) (integer) 0" {
 		t.Errorf("WATCH: %v", got)
 	}
@@ -805,7 +805,7 @@ func TestRefusedPipelineWithARangeCountsNothing(t *testing.T) {
 		}
 		return nil
 	}
-	e := &Executor{places: new(places), local: local{long: newLongCommands(0), group: sortingGroup{g}}, remote: remote{load: noLoad{}}}
+	e := &Executor{places: new(places), local: local{long: newLongCommands(), group: sortingGroup{g}}, remote: remote{load: noLoad{}}}
 	got := e.Exec(t.Context(), calls(t, "SET a 1; RANGE a; INCR n"))
 	if want := "TRYAGAIN; TRYAGAIN; TRYAGAIN"; script(got) != want || len(g.data) > 0 {
 		t.Errorf("got %s, want %s; the data is %v", script(got), want, g.data)

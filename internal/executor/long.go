@@ -33,8 +33,7 @@ const (
 
 // longCommands is what a leader knows of long commands, and of those who wait for them.
 type longCommands struct {
-	limit time.Duration
-	all   bool // Every write runs as a long command (Config.AllLong).
+	all bool // Every write runs as a long command (Config.AllLong).
 
 	running         atomic.Pointer[longCall]
 	queued, waiting atomic.Int64
@@ -55,8 +54,8 @@ type longCall struct {
 	began   time.Time
 }
 
-func newLongCommands(scriptTime time.Duration) *longCommands {
-	return &longCommands{limit: max(LongTime, scriptTime), forwarded: map[ticketKey]*forwardedLong{}}
+func newLongCommands() *longCommands {
+	return &longCommands{forwarded: map[ticketKey]*forwardedLong{}}
 }
 
 // LongCommand describes the long command that runs on this node.
@@ -119,7 +118,7 @@ func deadlineOf(ctx context.Context) func() time.Time {
 // proposeLong is Group.Offer for a run with one command, which op evaluates.
 func (l local) proposeLong(ctx context.Context, c *longCall, r *run, op Long) []error {
 	eval := op.Eval
-	op.Limit = l.long.limit
+	op.Limit = max(LongTime, l.scripts.Time())
 	op.Eval = func(tx Tx, i int) {
 		c.began = time.Now()
 		l.long.queued.Add(-1)

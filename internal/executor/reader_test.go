@@ -31,7 +31,7 @@ func (tx *slowTx) Scan(uint64, int, func(key []byte, m command.Meta)) uint64 {
 // shorter reads pass.
 func TestLongReadsNeedACPUSlot(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
-		l := local{long: newLongCommands(0), group: newFakeGroup(), cpu: cpulimit.New(1)}
+		l := local{long: newLongCommands(), group: newFakeGroup(), cpu: cpulimit.New(1)}
 		began := time.Now()
 		took := func(script string, pages int) time.Duration {
 			l.evaluate(l.reader(&slowTx{*newFakeTx(newFakeGroup(), false), pages}), &calls(t, script)[0])
@@ -68,7 +68,7 @@ func TestLargeValuesNeedACPUSlot(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		g := newFakeGroup()
 		g.data["large"], g.data["small"] = strings.Repeat("x", largeValue+1), "x"
-		l := local{long: newLongCommands(0), group: g, cpu: cpulimit.New(1)}
+		l := local{long: newLongCommands(), group: g, cpu: cpulimit.New(1)}
 		busy := l.cpu.Slot()
 		busy.Take()
 		began := time.Now()
@@ -96,7 +96,7 @@ func TestLongPipelineLetsOtherWritesPass(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		g := newFakeGroup()
 		g.fail = func(int) error { time.Sleep(20 * time.Millisecond); return nil }
-		l := local{long: newLongCommands(0), group: g, cpu: cpulimit.New(1)}
+		l := local{long: newLongCommands(), group: g, cpu: cpulimit.New(1)}
 		var batch []command.Call
 		for range 8 {
 			batch = append(batch, calls(t, "INCR n")...)

@@ -71,7 +71,7 @@ func TestVoterThatOnlyGossipMissesGetsTheWholeWait(t *testing.T) {
 		leader, standby := r.leader(), r.add()
 		r.await("the standby is ready", standby.ready)
 		r.kill(standby)
-		standby.change = func(cfg *Config) { cfg.BootstrapExpect, cfg.Voters = 0, 3; wall(cfg) }
+		standby.change = func(cfg *Config) { cfg.BootstrapExpect, cfg.Policy.Voters = 0, 3; wall(cfg) }
 		r.start(standby)
 		r.await("the standby is ready", standby.ready)
 		blocked.Store(leader.ip.String())

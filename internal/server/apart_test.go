@@ -32,6 +32,7 @@ func TestCheckRefusesAnAuthorityThatMakesClientsNodes(t *testing.T) {
 	} {
 		own := tc.nodes.Issue(t, "n1", -time.Hour, certtest.Year)
 		cfg := Config{
+			Policy:  testPolicy(),
 			DataDir: t.TempDir(), Resp: Address{Advertise: "n1:1"}, ClientTLS: ClientTLS{Cert: own.Cert, Key: own.Key, CA: tc.clients.Cert},
 			Access: Access{Secret: transport.NewSecret().Text(), PKI: &transport.PKI{Cert: own.Cert, Key: own.Key, CA: tc.nodes.Cert}},
 		}

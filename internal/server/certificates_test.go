@@ -34,6 +34,7 @@ func TestNodeSaysWhatOthersWouldRefuseInItsCertificates(t *testing.T) {
 	} {
 		var log strings.Builder
 		cfg := Config{
+			Policy:  testPolicy(),
 			DataDir: t.TempDir(), Resp: Address{Advertise: "n1:1"}, ClientTLS: ClientTLS{Cert: tc.clients.Cert, Key: tc.clients.Key},
 			Access: Access{Secret: transport.NewSecret().Text(), PKI: &transport.PKI{Cert: tc.peers.Cert, Key: tc.peers.Key, CA: ca.Cert}},
 		}

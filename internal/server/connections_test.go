@@ -24,6 +24,7 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/internal/rig"
+	"github.com/raftcask/raftcask/internal/server/policy"
 )
 
 // kept is a connection that a program keeps open.
@@ -236,7 +237,7 @@ func TestAdministratorGetsIntoFullPortsOfEtcdAndHTTP(t *testing.T) {
 // slots.
 func TestSentinelModeIsNotTakenForARedisCluster(t *testing.T) {
 	t.Parallel()
-	withRack(t, 3, func(cfg *Config) { cfg.NoCluster = true }, func(r *rack) {
+	withRack(t, 3, func(cfg *Config) { cfg.Policy.RedisMode = policy.Sentinel }, func(r *rack) {
 		roles := r.roles()
 		for line, want := range map[string]string{
 			"CLUSTER SLOTS": "-ERR This instance has cluster support disabled", "INFO cluster": "cluster_enabled:0",

@@ -125,4 +125,4 @@ var costRows = []costRow{
 }
 
 // asJobs makes a node treat the rows' filler as it treats the jobs of a library.
-func asJobs(cfg *Config) { cfg.Redeliver, _ = redeliver.ParsePatterns("*") }
+func asJobs(cfg *Config) { cfg.Policy.Redeliver, _ = redeliver.ParsePatterns("*") }

@@ -51,7 +51,7 @@ func TestConsulsHolderThatIsCutOffGivesUpBeforeItsSessionEnds(t *testing.T) {
 		leaderWait time.Duration
 	}{"leader": {0, defaultLeaderWait}, "follower": {1, defaultLeaderWait}, "--leader-wait forever": {1, wait.Forever}} {
 		t.Run(name, func(t *testing.T) {
-			withRack(t, 3, func(cfg *Config) { cfg.HTTPAPI, cfg.LeaderWait = "open", c.leaderWait }, func(r *rack) {
+			withRack(t, 3, func(cfg *Config) { cfg.HTTPAPI, cfg.Policy.LeaderWait = "open", c.leaderWait }, func(r *rack) {
 				h, roles := &holding{rack: r, ctx: r.t.Context()}, r.roles()
 				session, gaveUp := h.holdInConsul(roles[c.role])
 				time.Sleep(7500 * time.Millisecond) // the first renewal is due

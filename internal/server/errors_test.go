@@ -101,6 +101,7 @@ func TestPortInUseLeavesNothingBehind(t *testing.T) {
 	defer func() { _ = taken.Close() }()
 	free := Address{Bind: "127.0.0.1:0"}
 	cfg := Config{
+		Policy:  testPolicy(),
 		DataDir: t.TempDir(), Resp: free, Peer: free, Gossip: free, HTTP: Address{Bind: taken.Addr().String()},
 		Config: cluster.Config{BootstrapExpect: 1, Logger: slog.New(slog.DiscardHandler)},
 	}

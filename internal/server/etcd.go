@@ -13,18 +13,15 @@ import (
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/server/history"
 	"github.com/raftcask/raftcask/internal/server/metrics"
+	"github.com/raftcask/raftcask/internal/server/policy"
 	"github.com/raftcask/raftcask/internal/sys/wait"
 )
 
-// Etcd has the settings of etcd's API. For the limits and the interval, zero means the default.
+// Etcd has the settings of etcd's API. For the interval, zero means the default.
 type Etcd struct {
 	// Address is that of the port. Without Bind, the port is off.
 	Address
-	ProgressInterval           time.Duration
-	MaxRequestBytes, MaxTxnOps int
-	// History is how long old revisions stay while this node leads. 0 means until a client compacts
-	// them.
-	History time.Duration
+	ProgressInterval time.Duration
 }
 
 // etcdParts are the parts of a node for etcd's API.
@@ -42,7 +39,8 @@ const recordRoom = 256
 func (s *Server) listenEtcd(ctx context.Context, write func(context.Context, []command.Call) []command.Reply, awaitsRoom func() bool) (err error) {
 	cfg, group := s.cfg.Etcd, func() *cluster.Group { return s.node.Load().Group() }
 	s.etcd.history = history.New(history.Config{
-		Keep: cfg.History, Write: write, Serves: cfg.Bind != "", Logger: s.log,
+		Keep:  func() time.Duration { return s.policy.Values().EtcdHistory },
+		Write: write, Serves: cfg.Bind != "", Logger: s.log,
 		ReadTx: func() command.Tx { return group().ReadTx() },
 		Leads:  func() bool { return group().IsLeader() },
 		Full: func() bool {
@@ -52,13 +50,10 @@ func (s *Server) listenEtcd(ctx context.Context, write func(context.Context, []c
 	if cfg.Bind == "" {
 		return nil
 	}
-	if cfg.MaxRequestBytes == 0 {
-		cfg.MaxRequestBytes = etcd.DefaultMaxRequestBytes
-	}
 	s.etcd.port, err = etcd.Listen(etcd.Config{
 		Network: s.cfg.Host.Network, Addr: cfg.Bind, TLS: s.portTLS(), MaxConns: s.cfg.MaxClients, ProgressInterval: cfg.ProgressInterval,
-		MaxRequestBytes: min(cfg.MaxRequestBytes, s.cfg.Engine.MaxValueBytes-recordRoom), MaxTxnOps: cfg.MaxTxnOps,
-		Dispatcher: s.dispatcher, History: s.etcd.history, Cluster: &etcdCluster{server: s}, Local: resp.Local, MayWatch: s.mayWatch, Logger: s.log,
+		MostRequestBytes: min(policy.MaxEtcdRequestBytes, s.cfg.Engine.MaxValueBytes-recordRoom),
+		Dispatcher:       s.dispatcher, History: s.etcd.history, Cluster: &etcdCluster{server: s}, Local: resp.Local, MayWatch: s.mayWatch, Logger: s.log,
 	})
 	if err != nil {
 		return &portError{"etcd", "--etcd-addr", cfg.Bind, err}

@@ -178,7 +178,7 @@ func TestLogAndDoctorNameTheSettingsThatHaveNoEffect(t *testing.T) {
 		f.put(m, ".password", "first")
 		m.change = func(cfg *Config) {
 			files(cfg)
-			cfg.Password, cfg.Voters = "first", 1
+			cfg.Password, cfg.Policy.Voters = "first", 1
 			cfg.Sources = Sources{File: base + ".yaml", PasswordFile: base + ".password", Given: []string{"voters"}}
 		}
 		m.stop()

@@ -170,7 +170,7 @@ func TestValueThatNeedsHalfAMinuteOnEveryLinkIsStored(t *testing.T) {
 	t.Parallel()
 	change := func(cfg *Config) {
 		forLargeValues(cfg)
-		cfg.LeaderWait = time.Minute
+		cfg.Policy.LeaderWait = time.Minute
 	}
 	withRack(t, 3, change, func(r *rack) {
 		r.shapeLinksFrom(shapedBytes/4, r.machines...)

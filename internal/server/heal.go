@@ -110,6 +110,7 @@ func (v *supervisor) stopForRestart(ctx context.Context, s *Server, why *restart
 	case fault == "" || s.node.Load().CanHeal(fault) != nil:
 		return "", errors.New(fatalText(s.cfg.DataDir, why.damage))
 	}
+	v.cfg.Timing.Replace = s.policy.Values().ReplaceAfter // an empty directory lacks the stored setting
 	served = s.clusterID()
 	if served != "" {
 		v.cfg.foundNothing() // whatever the directory has now

@@ -412,7 +412,7 @@ func TestEmptyNodeTakesItsOldPlaceAfterTheWait(t *testing.T) {
 
 func TestNodeWithANewVolumeTakesItsOldPlaceAtOnce(t *testing.T) {
 	t.Parallel()
-	withRack(t, 3, func(cfg *Config) { cfg.Timing.Replace = 10 * time.Minute }, func(r *rack) {
+	withRack(t, 3, func(cfg *Config) { cfg.Policy.ReplaceAfter = 10 * time.Minute }, func(r *rack) {
 		m := r.roles()[1]
 		r.kill(m)
 		m.disk, m.change = simdisk.NewMem(), func(cfg *Config) { cfg.Host.NewVolume = true }

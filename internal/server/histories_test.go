@@ -155,7 +155,7 @@ func (r *rack) growAndCutOffCopies() (copies, others []*rackMachine, reconnect f
 	r.add()
 	r.kill(r.machines...)
 	for _, m := range r.machines {
-		m.change = func(cfg *Config) { cfg.BootstrapExpect, cfg.Voters = 0, len(r.machines) }
+		m.change = func(cfg *Config) { cfg.BootstrapExpect, cfg.Policy.Voters = 0, len(r.machines) }
 	}
 	r.start(r.machines...)
 	r.awaitWhole()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/internal/api/etcd"
 	"github.com/raftcask/raftcask/internal/command/acl"
 	"github.com/raftcask/raftcask/internal/command/describe"
 	"github.com/raftcask/raftcask/internal/server/accounts"
@@ -52,7 +53,7 @@ type settingsWatch struct {
 }
 
 // flagOfParam has the settings of CONFIG SET that replace a flag.
-var flagOfParam = map[string]string{"maxclients": "max-clients", "maxmemory": "max-memory", "maxmemory-clients": "client-memory", "timeout": "idle-timeout"}
+var flagOfParam = map[string]string{"maxclients": "max-clients", "maxmemory": "max-memory", "maxmemory-clients": "client-memory"}
 
 func (s *Server) newSettingsWatch(users *accounts.Given, params func() []describe.Param) *settingsWatch {
 	w := &settingsWatch{Server: s, users: users, params: params, atStart: map[string]string{}}
@@ -74,6 +75,7 @@ func (w *settingsWatch) run(ctx context.Context) {
 		w.lookAtPassword(ctx)
 		w.lookAtCluster(ctx)
 		w.lookAtLimits()
+		w.lookAtPolicy()
 		for _, f := range w.found {
 			if !f.Logged && !slices.Contains(before, f) {
 				w.log.Warn(f.Text + ". " + f.Remedy)
@@ -183,7 +185,9 @@ func (w *settingsWatch) lookAtCluster(ctx context.Context) {
 			voters++
 		}
 	}
-	if most := w.cfg.Voters; w.given("voters") && voters > most+1 { // there is one more while a vote moves
+	most := w.policy.Values().Voters
+	chosen := w.given("voters") || most != w.cfg.Policy.Voters
+	if own.Role == cluster.RoleLeader && chosen && voters > most+1 { // there is one more while a vote moves
 		w.add(fmt.Sprintf("--voters %d takes no vote away, and more nodes vote", most),
 			`Run "raftcask cluster remove" for the surplus nodes. With empty directories they come back as standbys.`)
 	}
@@ -191,7 +195,7 @@ func (w *settingsWatch) lookAtCluster(ctx context.Context) {
 
 func (w *settingsWatch) lookAtLimits() {
 	for _, param := range w.params() {
-		if param.Name == "maxmemory" && w.cfg.Limits.Memory.Default { // it follows the container's memory
+		if param.Name == "maxmemory" && w.node.Load().Group().MaxMemoryIsDefault() { // it follows the container's memory
 			continue
 		}
 		if flag, was := flagOfParam[param.Name], w.atStart[param.Name]; flag != "" && param.Value != was {
@@ -204,7 +208,20 @@ func (w *settingsWatch) lookAtLimits() {
 			w.add("--"+flag+" is lowered, because the volume is small", "Enlarge the volume, or set --segment-bytes and --snapshot-bytes to other values than their defaults.")
 		}
 	}
-	if most := w.cfg.Engine.MaxValueBytes - recordRoom; w.given("etcd-max-request-bytes") && w.cfg.Etcd.MaxRequestBytes > most {
+}
+
+func (w *settingsWatch) lookAtPolicy() {
+	for _, d := range w.policy.Differences() {
+		if d.OnlyHere {
+			w.add(fmt.Sprintf("CONFIG SET has changed %s to %s only at this node, because the cluster stores settings from feature level 8 on", d.Name, d.Value),
+				`Run "raftcask cluster finalize" before the node stops, or send the command to each node.`)
+		} else {
+			w.add(fmt.Sprintf("--%s %q has no effect: a later change has given the cluster %q", d.Name, d.Flag, d.Value),
+				fmt.Sprintf("Correct the setting, or take it out. To go back to it, run: raftcask do CONFIG SET %s '%s'.", d.Name, d.Flag))
+		}
+	}
+	wanted, most := w.policy.Values().EtcdRequestBytes, w.cfg.Engine.MaxValueBytes-recordRoom
+	if w.etcd.port != nil && wanted != etcd.DefaultMaxRequestBytes && wanted > most {
 		w.add("--etcd-max-request-bytes is lowered to "+bytesize.Human(int64(most)), "Raise --max-value-bytes on all nodes.")
 	}
 }

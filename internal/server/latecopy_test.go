@@ -256,7 +256,7 @@ func TestWaitThatEndsWithoutALeaderGetsNoNilBeforeItsNumberIsSettled(t *testing.
 
 func TestRefusedWriteMayBeSentAgainWithItsNumber(t *testing.T) {
 	t.Parallel()
-	withRack(t, 3, func(cfg *Config) { cfg.LeaderWait = 0 }, func(r *rack) {
+	withRack(t, 3, func(cfg *Config) { cfg.Policy.LeaderWait = 0 }, func(r *rack) {
 		h := &holding{rack: r, ctx: r.t.Context()}
 		roles := h.roles()
 		h.kill(roles[0], roles[1])

@@ -28,7 +28,7 @@ func TestEveryCommandHasItsReplyByItsLatestTime(t *testing.T) {
 	} {
 		for leaderWait, latest := range map[time.Duration]time.Duration{0: 2 * time.Second, 4 * time.Second: 4 * time.Second, defaultLeaderWait: defaultLeaderWait} {
 			t.Run(fmt.Sprint(name, ", ", leaderWait), func(t *testing.T) {
-				change := func(cfg *Config) { cfg.LeaderWait, cfg.MaxClients = leaderWait, 1000 }
+				change := func(cfg *Config) { cfg.Policy.LeaderWait, cfg.MaxClients = leaderWait, 1000 }
 				withSlowSyncsAnd(t, change, func(r *rack, delay func(syncTimes)) {
 					harm(r, delay)
 					var clients sync.WaitGroup
@@ -56,7 +56,7 @@ func TestEveryCommandHasItsReplyByItsLatestTime(t *testing.T) {
 func TestLargeWriteOutlastsAnElectionWithoutLeaderWait(t *testing.T) {
 	t.Parallel()
 	const bytes = 200_000
-	withRack(t, 3, func(cfg *Config) { cfg.LeaderWait = 0 }, func(r *rack) {
+	withRack(t, 3, func(cfg *Config) { cfg.Policy.LeaderWait = 0 }, func(r *rack) {
 		roles := r.roles()
 		writeFor(time.Millisecond, bytes, roles[1]) // opens the connection for large requests
 		for _, follower := range roles[1:] {

@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 
+	"github.com/raftcask/raftcask/internal/server/policy"
 	"github.com/raftcask/raftcask/internal/sys/fdlimit"
 	"github.com/raftcask/raftcask/internal/sys/machine"
 )
@@ -33,10 +34,11 @@ func DefaultClientMemory() int64 {
 	return clients
 }
 
-// DefaultScriptMemory is an eighth of the memory that this process may use, up to 1 GiB.
-func DefaultScriptMemory() int {
+// DefaultPolicy returns the defaults of the settings that the cluster stores. A script gets an eighth
+// of the memory that this process may use, up to 1 GiB.
+func DefaultPolicy() policy.Values {
 	_, script := budgets(memoryLimit("/"))
-	return int(script)
+	return policy.Defaults(int(script))
 }
 
 // budgets returns the defaults for a limit of the memory, which is 0 if it is not known.
@@ -58,9 +60,9 @@ func (s *Server) warnAboutMemory() {
 		s.log.Warn("--max-memory takes most of the memory that this process may use, so the node may be killed before it refuses keys: lower it, or raise the limit",
 			"max_memory", index, "limit", limit)
 	}
-	if limit > 0 && s.cfg.ClientMemory+int64(s.cfg.ScriptBytes) > limit/4*3 {
+	if limit > 0 && s.cfg.ClientMemory+int64(s.cfg.Policy.ScriptBytes) > limit/4*3 {
 		s.log.Warn("--client-memory and --script-memory take most of the memory that this process may use, so clients can get it killed: lower them, or raise the limit",
-			"client_memory", s.cfg.ClientMemory, "script_memory", s.cfg.ScriptBytes, "limit", limit)
+			"client_memory", s.cfg.ClientMemory, "script_memory", s.cfg.Policy.ScriptBytes, "limit", limit)
 	}
 }
 

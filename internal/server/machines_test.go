@@ -25,6 +25,7 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/internal/rig/vtime"
+	"github.com/raftcask/raftcask/internal/server/policy"
 	"github.com/raftcask/raftcask/internal/sys/host"
 	"github.com/raftcask/raftcask/internal/sys/network/simnet"
 	"github.com/raftcask/raftcask/internal/sys/vfs"
@@ -130,6 +131,13 @@ func withRack(t *testing.T, nodes int, change func(cfg *Config), test func(r *ra
 	})
 }
 
+// testPolicy does not depend on the memory of this machine.
+func testPolicy() policy.Values {
+	values := policy.Defaults(64 << 20)
+	values.LeaderWait = defaultLeaderWait
+	return values
+}
+
 func (r *rack) start(machines ...*rackMachine) {
 	for _, m := range machines {
 		m.start()
@@ -149,9 +157,9 @@ func (m *rackMachine) start() {
 	at := func(port int) Address { return Address{Bind: fmt.Sprintf("%s:%d", m.ip, port)} }
 	cfg := Config{
 		ID: m.name, DataDir: rackDir, Resp: at(7379), HTTP: at(8379), Peer: at(9379), Gossip: at(10379), HTTPAPI: "off",
-		Access: Access{AlsoOpen: true}, MaxClients: 100, ClientMemory: 64 << 20, LeaderWait: defaultLeaderWait,
+		Access: Access{AlsoOpen: true}, MaxClients: 100, ClientMemory: 64 << 20, Policy: testPolicy(),
 		Config: cluster.Config{
-			BootstrapExpect: len(r.machines), MaxLevel: keyspace.KnownLevel, Timing: cluster.Timing{Replace: 20 * time.Second},
+			BootstrapExpect: len(r.machines), MaxLevel: keyspace.KnownLevel,
 			Engine: engine.Options{MaxValueBytes: 1 << 20, SegmentBytes: 64 << 10}, Logger: slog.New(slog.NewTextHandler(&r.log, nil)),
 			Host: host.Host{
 				FS: fs, Network: p.socket, OpenVotes: func(path string) (host.Votes, error) { return openFileVotes(fs, path) },
@@ -165,6 +173,7 @@ func (m *rackMachine) start() {
 	for _, other := range r.machines {
 		cfg.Join = append(cfg.Join, other.ip.String()+":10379")
 	}
+	cfg.Policy.ReplaceAfter = 20 * time.Second
 	if m.change != nil {
 		m.change(&cfg)
 	}

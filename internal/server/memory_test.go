@@ -35,7 +35,7 @@ func TestWriteThatWaitsForRoomIsAnsweredInTime(t *testing.T) {
 	t.Parallel()
 	const leaderWait = 3 * time.Second
 	for role := range 2 {
-		withRack(t, 3, func(cfg *Config) { cfg.LeaderWait = leaderWait }, func(r *rack) {
+		withRack(t, 3, func(cfg *Config) { cfg.Policy.LeaderWait = leaderWait }, func(r *rack) {
 			leader := r.leader()
 			etcd := func(request mvcc.Request) {
 				args := command.EtcdArgs(&request)

@@ -204,7 +204,7 @@ func TestStaleReadsTellTheirAge(t *testing.T) {
 func TestUnknownWriteIsNotAppliedLater(t *testing.T) {
 	t.Parallel()
 	for _, leaderWait := range []time.Duration{0, defaultLeaderWait} {
-		withRack(t, 3, func(cfg *Config) { cfg.LeaderWait = leaderWait }, func(r *rack) {
+		withRack(t, 3, func(cfg *Config) { cfg.Policy.LeaderWait = leaderWait }, func(r *rack) {
 			leader, follower := r.roles()[0], r.roles()[1]
 			forwarded, direct := follower.dial(), leader.dial()
 			forwarded.send("INCR n").gets(":1") // this also opens the connection between the two nodes

@@ -23,7 +23,7 @@ var pipelined = map[string]string{
 	"punsubscribe":    "PSUBSCRIBE a#; PUNSUBSCRIBE a#",
 	"sunsubscribe":    "SSUBSCRIBE a#; SUNSUBSCRIBE a#",
 	"client|tracking": "CLIENT TRACKING ON BCAST PREFIX a#:",
-	"config|set":      "CONFIG SET slowlog-max-len 1#",
+	"config|set":      "CONFIG SET maxmemory-clients 10#mb", // one that the cluster stores waits, as ACL SETUSER does
 	"config|get":      "CONFIG GET *",
 	"delprefix":       "DELPREFIX a#",
 	"eval":            `EVAL "return redis.call('incr', KEYS[1])" 1 n`,

@@ -53,7 +53,7 @@ func TestValueThatWasReadDoesNotGoBack(t *testing.T) {
 func startThree(t *testing.T, changes ...func(*Config)) (leader, other *Server) {
 	t.Helper()
 	local := Address{Bind: "127.0.0.1:0"}
-	cfg := Config{Resp: local, HTTP: local, Peer: local, Gossip: local, MaxClients: 10, ClientMemory: DefaultClientMemory(), LeaderWait: defaultLeaderWait}
+	cfg := Config{Resp: local, HTTP: local, Peer: local, Gossip: local, MaxClients: 10, ClientMemory: DefaultClientMemory(), Policy: testPolicy()}
 	cfg.BootstrapExpect, cfg.Engine.MaxValueBytes, cfg.Logger = 3, command.DefaultMaxValueBytes, slog.New(slog.DiscardHandler)
 	for _, change := range changes {
 		change(&cfg)

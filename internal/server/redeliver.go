@@ -11,9 +11,6 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/logging"
 )
 
-// AtMostOnceOf returns the patterns of --at-most-once.
-func AtMostOnceOf(c *Config) *redeliver.Patterns { return &c.atMostOnce }
-
 // redelivery has the parts that bring popped jobs back.
 type redelivery struct {
 	tracker  *redeliver.Tracker
@@ -26,7 +23,7 @@ type redelivery struct {
 func (s *Server) openRedelivery(peek func(command.Call) command.Reply, try redeliver.Runner) {
 	log := logging.Limit(s.log)
 	s.redelivery.tracker = redeliver.New(redeliver.Config{
-		Patterns: s.cfg.Redeliver, AtMostOnce: s.cfg.atMostOnce, Try: try, Peek: peek, Log: log,
+		Try: try, Peek: peek, Log: log,
 		Level: func() int { return s.node.Load().Group().Level() },
 	})
 	s.redelivery.sweeper = &redeliver.Sweeper{

@@ -103,7 +103,7 @@ func TestJobSurvivesRebootedWorkersThatHavePipelinedTheirPops(t *testing.T) {
 // A proxy acknowledges the reply for a machine that has fallen silent.
 func TestJobThatRQNeverBeginsReturns(t *testing.T) {
 	t.Parallel()
-	protectRQ := func(cfg *Config) { cfg.Redeliver, _ = redeliver.ParsePatterns("rq:queue:*") }
+	protectRQ := func(cfg *Config) { cfg.Policy.Redeliver, _ = redeliver.ParsePatterns("rq:queue:*") }
 	withRack(t, 1, protectRQ, func(r *rack) {
 		r.leader().dial("HSET rq:job:a status queued", "RPUSH rq:queue:default a", "BLPOP rq:queue:default 1")
 		time.Sleep(3 * jobsAreBack)
@@ -114,7 +114,7 @@ func TestJobThatRQNeverBeginsReturns(t *testing.T) {
 // A proxy passes the reset of a rebooted machine on as an ordinary close.
 func TestJobReturnsIfRQsWorkerClosesBeforeItHasBegunIt(t *testing.T) {
 	t.Parallel()
-	protectRQ := func(cfg *Config) { cfg.Redeliver, _ = redeliver.ParsePatterns("rq:queue:*") }
+	protectRQ := func(cfg *Config) { cfg.Policy.Redeliver, _ = redeliver.ParsePatterns("rq:queue:*") }
 	withRack(t, 3, protectRQ, func(r *rack) {
 		m := r.roles()[1]
 		take := func(id, pop string) rackConn {

@@ -18,7 +18,6 @@ import (
 
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
-	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
 )
 
 // popAndLeave sends commands, and is gone before the reply to the last one. The nodes must be apart.
@@ -316,11 +315,8 @@ func TestGracefulStopFailsNoPopOfABusyClient(t *testing.T) {
 
 func TestElementOfAnAtMostOnceKeyNeverReturns(t *testing.T) {
 	t.Parallel()
-	exempt := func(cfg *Config) {
-		protectQueues(cfg)
-		cfg.atMostOnce, _ = redeliver.ParsePatterns("*:exempt")
-	}
-	withRack(t, 3, exempt, func(r *rack) {
+	withRack(t, 3, protectQueues, func(r *rack) {
+		r.leader().dial().send("CONFIG SET at-most-once *:exempt").gets("+OK")
 		r.moveApart(40 * time.Millisecond)
 		m := r.roles()[1]
 		m.popAndLeave("RPUSH queue:exempt a", "LPOP queue:exempt")

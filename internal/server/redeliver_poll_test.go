@@ -36,7 +36,7 @@ func (m *rackMachine) poll(queue string) rackConn {
 
 func withPollers(t *testing.T, test func(r *rack)) {
 	t.Parallel()
-	withRack(t, 3, func(cfg *Config) { cfg.atMostOnce, _ = redeliver.ParsePatterns("queue:unprotected") }, test)
+	withRack(t, 3, func(cfg *Config) { cfg.Policy.AtMostOnce, _ = redeliver.ParsePatterns("queue:unprotected") }, test)
 }
 
 func TestScheduledJobSurvivesThePollersNode(t *testing.T) {

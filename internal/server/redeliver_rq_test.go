@@ -19,7 +19,7 @@ func rqEnqueue(id string) []string {
 
 func withRQ(t *testing.T, test func(r *rack)) {
 	t.Parallel()
-	withRack(t, 3, func(cfg *Config) { cfg.Redeliver, _ = redeliver.ParsePatterns("rq:queue:*") }, test)
+	withRack(t, 3, func(cfg *Config) { cfg.Policy.Redeliver, _ = redeliver.ParsePatterns("rq:queue:*") }, test)
 }
 
 func TestJobOfRQ2WithOneQueueSurvivesALostReply(t *testing.T) {

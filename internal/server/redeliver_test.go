@@ -20,8 +20,8 @@ const jobsAreBack = 10 * time.Second
 
 func protectQueues(cfg *Config) {
 	forBulk(cfg)
-	cfg.Redeliver, _ = redeliver.ParsePatterns("queue:*")
-	cfg.atMostOnce, _ = redeliver.ParsePatterns("semaphore,unprotected")
+	cfg.Policy.Redeliver, _ = redeliver.ParsePatterns("queue:*")
+	cfg.Policy.AtMostOnce, _ = redeliver.ParsePatterns("semaphore,unprotected")
 }
 
 // leaveUnread sends commands, and closes the connection without reading the last reply.

@@ -267,7 +267,7 @@ func (r *rack) add() *rackMachine {
 	m.free.Store(1 << 40)
 	r.machines = append(r.machines, m)
 	for _, each := range r.machines {
-		each.change = func(cfg *Config) { cfg.BootstrapExpect, cfg.Voters = 0, 3 }
+		each.change = func(cfg *Config) { cfg.BootstrapExpect, cfg.Policy.Voters = 0, 3 }
 	}
 	m.start()
 	r.await(m.name+" has joined", func() bool { return m.node() != nil && m.node().CatchUp(r.t.Context()) == nil })

@@ -1,26 +1,12 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"net"
 	"time"
 
 	"github.com/raftcask/raftcask/internal/sys/network"
 )
-
-// DefaultSentinelName is the master's name in the manuals of Redis and of its libraries.
-const DefaultSentinelName = "mymaster"
-
-// Sentinel has the settings for clients of Redis Sentinel.
-type Sentinel struct {
-	// Address is that of the Sentinel port. With an empty Bind, the node has no such port.
-	Address
-	// Name is the master's name, on that port and on the Redis port. Default DefaultSentinelName.
-	Name string
-}
-
-func (c Sentinel) name() string { return cmp.Or(c.Name, DefaultSentinelName) }
 
 // listenSentinel opens the Sentinel port, if the node has one. Package resp serves it.
 func (s *Server) listenSentinel(ctx context.Context) error {

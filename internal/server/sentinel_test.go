@@ -10,7 +10,7 @@ import (
 
 func withSentinels(t *testing.T, test func(r *rack)) {
 	withRack(t, 3, func(cfg *Config) {
-		cfg.Sentinel.Bind, cfg.Sentinel.Name = strings.Replace(cfg.Resp.Bind, ":7379", ":26379", 1), "shop"
+		cfg.Sentinel.Bind, cfg.Policy.SentinelName = strings.Replace(cfg.Resp.Bind, ":7379", ":26379", 1), "shop"
 	}, test)
 }
 

@@ -48,7 +48,8 @@ func TestAuditLogThatHangsStopsNoCommand(t *testing.T) {
 func TestNodeWaitsForItsOwnName(t *testing.T) {
 	const unknown = "n1..test" // malformed, so no name server is asked
 	cfg := Config{
-		Resp: Address{Bind: "localhost:1", Advertise: "lb:1"}, Peer: Address{Bind: "127.0.0.1:2", Advertise: unknown + ":2"}, Gossip: Address{Bind: ":3"},
+		Policy: testPolicy(),
+		Resp:   Address{Bind: "localhost:1", Advertise: "lb:1"}, Peer: Address{Bind: "127.0.0.1:2", Advertise: unknown + ":2"}, Gossip: Address{Bind: ":3"},
 	}
 	names := cfg.ownNames()
 	if want := []ownName{{"--resp-addr", "localhost", true}, {"--peer-advertise", unknown, false}}; !slices.Equal(names, want) {

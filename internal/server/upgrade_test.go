@@ -104,7 +104,7 @@ func TestFirstScriptThatNeedsTheLevelWorksWithoutLeaderWait(t *testing.T) {
 	withUpgradedRack(t, 3, func(r *rack, _ func(*rackMachine, int)) {
 		follower := r.roles()[1]
 		follower.stop()
-		follower.change = func(cfg *Config) { cfg.LeaderWait = 0 }
+		follower.change = func(cfg *Config) { cfg.Policy.LeaderWait = 0 }
 		follower.start()
 		r.awaitWhole()
 		r.downgradeUntil()

@@ -20,6 +20,7 @@ var runners = []string{"Exec", "ExecStale", "ServeForward"}
 // behindTheDispatcher are the places that may use runners, and why.
 var behindTheDispatcher = map[string]string{
 	"internal/server/admin/":        "only the dispatcher calls it, for RAFTCASK READ",
+	"internal/server/policy/":       "it reads and writes its own hidden key, for a CONFIG SET that the dispatcher has checked",
 	"internal/server/simulation.go": "only the simulation builds it, and it only reads counters",
 	"internal/server/server.go":     "it gives the executor to package accounts, the watch of sessions and the peer port",
 }

@@ -525,8 +525,6 @@ func TestLagOfABackupCountsOnlyWhatIsStored(t *testing.T) {
 	if lag, _ := n.Metric("raftcask_backup_lag_seconds"); lag != -1 {
 		t.Errorf("nothing can be restored, and the lag is %v", lag)
 	}
-	b.Break(nil)
-	b.awaitStored() // with the entry that records the whole copy
 	refuse("/log/")
 	b.awaitStored()
 	n.Ask("SET", "k", "v")

@@ -16,6 +16,7 @@ import (
 func TestRedisClients(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
+	c.Nodes[0].Ask("CONFIG", "SET", "redis-mode", "cluster")
 	for _, n := range c.Nodes {
 		t.Run("redis-cli/"+n.ID, func(t *testing.T) { useRedisCLI(t, n) })
 		t.Run("SENTINEL and CLUSTER/"+n.ID, func(t *testing.T) {

@@ -88,6 +88,7 @@ func (c *counting) goOn(t *testing.T, more int) {
 func TestClientsFindTheNextLeader(t *testing.T) {
 	t.Parallel()
 	c, sentinelPorts := startWithSentinelPorts(t)
+	c.Nodes[0].Ask("CONFIG", "SET", "redis-mode", "cluster")
 	addrs := c.Addrs()
 	ctx, stop := context.WithCancel(context.Background())
 	var clients []*counting

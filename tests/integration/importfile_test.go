@@ -185,7 +185,9 @@ func TestVerifyFindsEachDifferenceFromAFile(t *testing.T) {
 
 func TestImportOfAFileWarnsThatTheTargetAppearsAsARedisCluster(t *testing.T) {
 	t.Parallel()
-	startFileTarget(t).run(0, "start all nodes with --redis-mode sentinel", "import", recordedFiles+"redis-6.0.rdb")
+	n := startFileTarget(t)
+	n.do("CONFIG SET redis-mode cluster")
+	n.run(0, "CONFIG SET redis-mode sentinel", "import", recordedFiles+"redis-6.0.rdb")
 }
 
 func TestDamagedFileWritesNothing(t *testing.T) {

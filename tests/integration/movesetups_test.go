@@ -32,7 +32,7 @@ func TestSentinelsWorkAsTheyAreSetUp(t *testing.T) {
 		rig.StartRedisAt(t, addr, config, "--sentinel")
 		master.await(t, "PUBSUB CHANNELS", "__sentinel__:hello")
 		args := strings.Fields(strings.ReplaceAll(c.args, "ADDR", addr))
-		n.run(0, "--redis-mode sentinel", append([]string{"import", "--replace"}, args...)...)
+		n.run(0, "imported 1 key", append([]string{"import", "--replace"}, args...)...)
 		n.run(0, "1 key", append([]string{"verify", "--exact"}, args...)...)
 		mustAll(t, master.Redis, "DEL jobs")
 		n.run(0, "exported 1 key", append([]string{"export"}, args...)...)
@@ -43,9 +43,13 @@ func TestSentinelsWorkAsTheyAreSetUp(t *testing.T) {
 func TestMoveSaysBeforeReadyThatTheTargetAppearsAsARedisCluster(t *testing.T) {
 	t.Parallel()
 	n, source := startFileTarget(t), startSource(t)
+	n.do("CONFIG SET redis-mode cluster")
 	harness.StartMove(t, "import", source.url(), "--addr", n.addr).Expect("appears as a Redis Cluster", moveReady)
-	out := harness.MustCLI(t, time.Minute, "import", "redis://"+startFileTarget(t).addr, "--addr", n.addr)
-	if strings.Contains(out.Stderr, "--redis-mode") {
+	other := startFileTarget(t)
+	other.run(0, "CONFIG SET redis-mode cluster", "import", "redis://"+n.addr)
+	other.do("CONFIG SET redis-mode cluster")
+	out := harness.MustCLI(t, time.Minute, "import", "redis://"+other.addr, "--addr", n.addr)
+	if strings.Contains(out.Stderr, "redis-mode") {
 		t.Errorf("from a source that appears as a cluster too: %v", out)
 	}
 }

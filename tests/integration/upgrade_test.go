@@ -171,6 +171,8 @@ func TestUpgradeIsRolledBackWithoutPreparation(t *testing.T) {
 	load.StopAndCheckAll(t, c.Nodes...)
 	restored := startRestored(t, c, filepath.Join(c.Dir, "backup"), "r1", old)
 	wantReply(t, restored.Ask("ZCOUNT", "scores", "0", "1000"), int64(members))
+	backUp(t, filepath.Join(c.Dir, "later"), c.AddrList())
+	awaitReply(t, startRestored(t, c, filepath.Join(c.Dir, "later"), "r2", ""), "INFO cluster", "cluster_enabled:1") // it keeps its Redis mode
 }
 
 func TestRollingUpgradeFromRelease012(t *testing.T) {
@@ -215,6 +217,8 @@ func TestRollingUpgradeFromRelease012(t *testing.T) {
 	}
 	finalize(t, last)
 	useFeatures()
+	wantReply(t, fmt.Sprint(last.Ask("CONFIG", "SET", "leader-wait", "20s")), "OK")
+	awaitReply(t, first, "INFO cluster", "cluster_enabled:1") // a new cluster has 0
 	load.WaitForProgress(t, 200)
 	load.StopAndCheckAll(t, c.Nodes...)
 }

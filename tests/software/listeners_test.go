@@ -13,7 +13,7 @@ import (
 
 // listeners use Pub/Sub, keyspace events or CLIENT TRACKING.
 var listeners = []software{
-	{name: "github.com/redis/rueidis", does: "its client-side cache, in the default mode and with BCAST; a lock that waits for invalidations", needs: "`ForceSingleClient`, or [`--redis-mode sentinel`](../clients.md#redis-mode)", use: useRueidis},
+	{name: "github.com/redis/rueidis", does: "its client-side cache, in the default mode and with BCAST; a lock that waits for invalidations", use: useRueidis},
 	{name: "github.com/redis/go-redis/v9", does: "a watcher of keyspace events", needs: "`CONFIG SET notify-keyspace-events KEA`, once", use: watchKeyspace},
 	{
 		name: "python-socketio", does: "servers on all nodes pass events to each other",

@@ -48,7 +48,7 @@ func TestMistakesInTheCommandLine(t *testing.T) {
 		{"serve --bootstrap-expect 0", []string{`"--bootstrap-expect"`, "from 1 to"}},
 		{"serve --bootstrap-expect three", []string{`"--bootstrap-expect"`, "whole number"}},
 		{"serve --bootstrap-expect 1 --join n2", []string{"leave --bootstrap-expect out", "cluster init --nodes 1"}},
-		{"serve --voters 4", []string{"--voters 4", "must be odd"}},
+		{"serve --voters 4", []string{`"4" for "--voters"`, "must be odd"}},
 		{"serve --max-value-bytes 8bits", []string{`"--max-value-bytes"`, "MiB"}},
 		{"serve --max-value-bytes 1GiB", []string{`"--max-value-bytes"`, "from 1KiB to 64MiB"}},
 		{"serve --join non:sense", []string{`"--join"`, `"non:sense"`}},

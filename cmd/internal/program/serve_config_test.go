@@ -35,7 +35,7 @@ func TestEveryDurationTakesDays(t *testing.T) {
 				return
 			}
 			count++
-			if err := f.Value.Set("2d"); err != nil || f.Value.String() != "48h0m0s" && f.Value.String() != "" { // lock --wait shows no value
+			if err := f.Value.Set("0.005d"); err != nil || f.Value.String() != "7m12s" && f.Value.String() != "" { // lock --wait shows no value
 				t.Errorf("%s --%s: %s, %v", cmd.CommandPath(), f.Name, f.Value, err)
 			}
 		})

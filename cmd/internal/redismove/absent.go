@@ -130,11 +130,16 @@ func (j *job) advise(ctx context.Context) error {
 	})
 }
 
-// warnOfClusterMode warns if programs that know a single Redis will find a Redis Cluster.
+// warnOfClusterMode warns if programs that know a single Redis will find a Redis Cluster, or the
+// reverse.
 func (j *job) warnOfClusterMode(target state) {
 	isClustered := func(n *node) bool { return n.first["cluster_enabled"] == "1" || n.first.isShard() }
-	if target["cluster_enabled"] == "1" && !slices.ContainsFunc(j.nodes(), isClustered) {
+	switch from, to := slices.ContainsFunc(j.nodes(), isClustered), target["cluster_enabled"]; {
+	case !from && to == "1":
 		j.shown.Say("warning: the target appears as a Redis Cluster, so some libraries that have used a single Redis " +
-			"will look for their keys under other names; start all nodes with --redis-mode sentinel to prevent that")
+			"will look for their keys under other names; to prevent that, run: raftcask do CONFIG SET redis-mode sentinel")
+	case from && to == "0":
+		j.shown.Say("warning: the source is a Redis Cluster, and the target does not appear as one, so its libraries will fail " +
+			"or look for their keys under other names; to prevent that, run: raftcask do CONFIG SET redis-mode cluster")
 	}
 }

@@ -97,16 +97,16 @@ func answers(addr string) bool {
 
 var await = rig.Eventually
 
-// effective says what the settings of CONFIG SET do that have an effect.
-var effective = map[string]string{
-	"maxclients":              "The same as `--max-clients`.",
-	"timeout":                 "The same as `--idle-timeout`, in seconds.",
-	"maxmemory":               "The same as `--max-memory`.",
-	"maxmemory-clients":       "The same as `--client-memory`.",
-	"notify-keyspace-events":  "Which [keyspace events](../pubsub.md#keyspace-events) there are. The cluster stores it, for all nodes and beyond restarts.",
-	"tracking-table-max-keys": "How many keys the node tracks for `CLIENT TRACKING`; with 0, only their memory is limited. It starts at %s.",
+// ofOneNode has the settings of CONFIG SET that replace a flag at one node.
+var ofOneNode = map[string]string{"maxclients": "max-clients", "maxmemory": "max-memory", "maxmemory-clients": "client-memory"}
+
+// storedOfRedis describes the stored settings that have no flag of their name.
+var storedOfRedis = map[string]string{
+	"timeout":                 "The same as `idle-timeout`, in seconds.",
+	"notify-keyspace-events":  "Which [keyspace events](../pubsub.md#keyspace-events) there are.",
+	"tracking-table-max-keys": "How many keys each node tracks for `CLIENT TRACKING`; with 0, only their memory is limited. It starts at %s.",
 	"slowlog-log-slower-than": "A command that takes longer, in microseconds, goes into `SLOWLOG`; -1 switches that off. It starts at %s.",
-	"slowlog-max-len":         "How many commands `SLOWLOG` keeps. It starts at %s.",
+	"slowlog-max-len":         "How many commands each node's `SLOWLOG` keeps. It starts at %s.",
 }
 
 // config describes the settings of CONFIG that are of one kind. It learns a setting's kind from the
@@ -119,19 +119,23 @@ func (n *node) config(t *testing.T, kind string) string {
 	rows, names := map[string]string{}, map[string][]string{}
 	inert := sources(t)["internal/server/admin/info/settings.go"]
 	for _, name := range slices.Sorted(maps.Keys(values)) {
-		refusal := fmt.Sprint(n.redis.ConfigSet(t.Context(), name, "?").Err())
+		refusal := fmt.Sprint(n.redis.ConfigSet(t.Context(), name, "? ?").Err())
 		_, reason, fixed := strings.Cut(refusal, "is possible: ")
 		switch {
 		case fixed:
 			rows["fixed"] += row(code(name), code(`"`+values[name]+`"`), sentence(reason))
 		case strings.Contains(refusal, "immutable"):
 			names["immutable"] = append(names["immutable"], name)
-		case effective[name] != "":
-			rows["effective"] += row(code(name), strings.ReplaceAll(effective[name], "%s", readable(values[name])))
+		case ofOneNode[name] != "":
+			rows["own"] += row(code(name), code("--"+ofOneNode[name]))
+		case storedOfRedis[name] != "":
+			rows["stored"] += row(code(name), strings.ReplaceAll(storedOfRedis[name], "%s", readable(values[name])))
+		case serveFlags().Lookup(name) != nil:
+			names["flags"] = append(names["flags"], name)
 		case strings.Contains(inert, name):
 			names["inert"] = append(names["inert"], name)
 		default:
-			t.Fatalf("CONFIG SET %s needs a line in the variable effective", name)
+			t.Fatalf("CONFIG SET %s needs a line in ofOneNode or storedOfRedis", name)
 		}
 	}
 	return rows[kind] + codes(names[kind])

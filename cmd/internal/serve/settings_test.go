@@ -257,7 +257,7 @@ func TestSettingsAsPeopleWriteThem(t *testing.T) {
 	const file = "---\ndata: ~/d\nread-lease: yes\ninsecure: off\nmax-value-bytes: 16mb\nlog-level: WARN\n" +
 		"peer-addr: &own 127.0.0.2\ngossip-addr: *own\nresp-advertise: db\njoin: >\n  a,\n  b:1\n---\n"
 	o, err := serveFlags(t, nil, map[string]string{"RAFTCASK_ID": "n1\n", "RAFTCASK_JOIN": "", "RAFTCASK_VOTERS": ""}, file)
-	got := fmt.Sprintln(err, o.ID, o.DataDir, o.ReadLease, o.Access.AlsoOpen, o.Engine.MaxValueBytes, o.LogLevel, o.Peer.Bind, o.Gossip.Bind, o.Resp.Advertise, o.Join, o.Voters)
+	got := fmt.Sprintln(err, o.ID, o.DataDir, o.ReadLease, o.Access.AlsoOpen, o.Engine.MaxValueBytes, o.LogLevel, o.Peer.Bind, o.Gossip.Bind, o.Resp.Advertise, o.Join, o.Policy.Voters)
 	if want := "<nil> n1 /home/a/d true false 16777216 warn 127.0.0.2:9379 127.0.0.2:10379 db:0 [a:10379 b:1] 5\n"; got != want {
 		t.Errorf("got  %swant %s", got, want)
 	}
@@ -277,8 +277,8 @@ func TestRedisPortInJoinGetsAWarning(t *testing.T) {
 
 func TestConfigurationTakesDaysAndTheLevelWarning(t *testing.T) {
 	o, err := serveFlags(t, nil, nil, "replace-after: 1d\nlog-level: Warning")
-	if err != nil || o.Timing.Replace != 24*time.Hour || o.LogLevel != "warn" {
-		t.Errorf("%v, %s, %v", o.Timing.Replace, o.LogLevel, err)
+	if err != nil || o.Policy.ReplaceAfter != 24*time.Hour || o.LogLevel != "warn" {
+		t.Errorf("%v, %s, %v", o.Policy.ReplaceAfter, o.LogLevel, err)
 	}
 }
 
@@ -303,10 +303,10 @@ func TestOverriddenSettingIsNamed(t *testing.T) {
 	if err := os.WriteFile(password, []byte("of-the-file"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	o, err := serveFlags(t, []string{"--data", "/flag", "--max-value-bytes", "1MiB", "--etcd-max-txn-ops", "7", "--password-file", password},
+	o, err := serveFlags(t, []string{"--data", "/flag", "--max-value-bytes", "1MiB", "--etcd-progress-interval", "7s", "--password-file", password},
 		map[string]string{"RAFTCASK_VOTERS": "3"}, "data: /file\nmax-value-bytes: 1048576\nvoters: 7\nzone: a\n")
 	got := strings.Join(o.Warnings, "\n")
-	for _, want := range []string{`data: "/file" in`, `voters: "7" in`, "--etcd-max-txn-ops has no effect", "RAFTCASK_PASSWORD has no effect"} {
+	for _, want := range []string{`data: "/file" in`, `voters: "7" in`, "--etcd-progress-interval has no effect", "RAFTCASK_PASSWORD has no effect"} {
 		if err != nil || !strings.Contains(got, want) || len(o.Sources.Ignored) != 4 || strings.Contains(got, "of-the") {
 			t.Fatalf("want %q among four, got %v and\n%s", want, err, got)
 		}
@@ -356,11 +356,11 @@ func TestCertificateOfAClientInTheEnvironmentIsRefused(t *testing.T) {
 
 func TestRedisModeHasTwoNames(t *testing.T) {
 	for args, want := range map[string]string{
-		"--voters=5": "false false", "--redis-mode=sentinel": "false true", "--redis-mode=single": "true false", "--single-redis": "true false",
+		"--voters=5": `"" false`, "--redis-mode=cluster": `"cluster" true`, "--redis-mode=single": `"single" true`, "--single-redis": `"single" true`,
 		"--single-redis --redis-mode=sentinel": "contradicts",
 	} {
 		o, err := serveFlags(t, strings.Fields(args), nil, "")
-		if got := fmt.Sprint(o.SingleRedis, o.NoCluster, err); !strings.Contains(got, want) {
+		if got := fmt.Sprintf("%q %v %v", o.Policy.RedisMode, slices.Contains(o.Sources.Given, "redis-mode"), err); !strings.Contains(got, want) {
 			t.Errorf("%s: %s", args, got)
 		}
 	}

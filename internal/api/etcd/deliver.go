@@ -229,7 +229,7 @@ func (r *round) sendTo(w *watch, header *pb.ResponseHeader, events *list) error 
 	const headerBytes = 64
 	for chunks := events.chunks(); len(chunks) > 0; {
 		n, size := 1, headerBytes+chunks[0].Len()
-		for ; n < len(chunks) && (!w.fragment || size+chunks[n].Len() <= r.server.cfg.MaxRequestBytes); n++ {
+		for ; n < len(chunks) && (!w.fragment || size+chunks[n].Len() <= r.server.maxRequestBytes()); n++ {
 			size += chunks[n].Len()
 		}
 		if err := r.wire.send(&spliced{&pb.WatchResponse{Header: header, WatchId: w.id, Fragment: n < len(chunks)}, eventsField, chunks[:n]}); err != nil {

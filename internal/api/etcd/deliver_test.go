@@ -77,7 +77,7 @@ func TestEqualWatchesShareOneDelivery(t *testing.T) {
 
 func TestOnlyTheWatchThatAsksGetsSharedEventsInFragments(t *testing.T) {
 	r := newRig(t)
-	r.server.cfg.MaxRequestBytes = 8 << 10
+	r.server.SetLimits(8<<10, DefaultMaxTxnOps)
 	c := r.newClient()
 	whole, inParts := c.begin(watch{Span: span("a", ""), next: 2}), c.begin(watch{Span: span("a", ""), next: 2, fragment: true})
 	for range 10 {

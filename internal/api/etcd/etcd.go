@@ -43,6 +43,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -65,7 +66,7 @@ const (
 	DefaultMaxTxnOps        = 128
 )
 
-// Config says how to serve. The fields after MaxTxnOps are required.
+// Config says how to serve. The fields after ProgressInterval are required.
 type Config struct {
 	// Network has the port. Nil: the network of the machine.
 	Network network.Network
@@ -73,14 +74,14 @@ type Config struct {
 	TLS *tls.Config
 	// ProgressInterval is how often a quiet watch that has asked for it learns the revision.
 	ProgressInterval time.Duration
-	// MaxRequestBytes and MaxTxnOps limit a request.
-	MaxRequestBytes, MaxTxnOps int
 
-	Addr       string
-	MaxConns   int
-	Dispatcher *dispatch.Dispatcher
-	History    History
-	Cluster    Cluster
+	// MostRequestBytes is the most that SetLimits will be given. gRPC's own limit cannot change.
+	MostRequestBytes int
+	Addr             string
+	MaxConns         int
+	Dispatcher       *dispatch.Dispatcher
+	History          History
+	Cluster          Cluster
 	// Local reports whether a client at the address remote, which has connected to the address own,
 	// runs on this machine.
 	Local func(remote, own string) bool
@@ -112,6 +113,8 @@ type History interface {
 
 // Server is an open port.
 type Server struct {
+	requestBytes, txnOps atomic.Int64 // see SetLimits
+
 	cfg      Config
 	log      *slog.Logger
 	listener net.Listener
@@ -137,10 +140,18 @@ type Server struct {
 	closed bool               // guarded by mu
 }
 
+// SetLimits limits the bytes of a request, and the operations of a transaction. Call it before Serve,
+// and again after each change.
+func (s *Server) SetLimits(requestBytes, txnOps int) {
+	s.requestBytes.Store(int64(min(requestBytes, s.cfg.MostRequestBytes)))
+	s.txnOps.Store(int64(txnOps))
+}
+
+func (s *Server) maxRequestBytes() int { return int(s.requestBytes.Load()) }
+
 // Listen opens the port. Connections wait until Serve is called.
 func Listen(cfg Config) (*Server, error) {
 	cfg.ProgressInterval = cmp.Or(cfg.ProgressInterval, DefaultProgressInterval)
-	cfg.MaxRequestBytes, cfg.MaxTxnOps = cmp.Or(cfg.MaxRequestBytes, DefaultMaxRequestBytes), cmp.Or(cfg.MaxTxnOps, DefaultMaxTxnOps)
 	cfg.TLS = withProtocols(cfg.TLS)
 	listener, err := network.OrMachine(cfg.Network, net.KeepAliveConfig{}).Listen(context.Background(), cfg.Addr)
 	if err != nil {

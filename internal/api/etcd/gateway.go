@@ -138,7 +138,7 @@ func (j *jsonWire) serve(r *http.Request, c *call) {
 
 func (j *jsonWire) receive(m proto.Message) (size int, err error) {
 	var raw json.RawMessage
-	first, limit := !j.received, j.conn.server.cfg.MaxRequestBytes
+	first, limit := !j.received, j.conn.server.maxRequestBytes()
 	j.body.N, j.received = 2*int64(limit+slackBytes), true
 	defer j.body.release()
 	switch err := j.decoder.Decode(&raw); {

@@ -45,7 +45,7 @@ const (
 func (s *Server) newGRPC() *grpc.Server {
 	return grpc.NewServer(
 		grpc.UnknownServiceHandler(s.serveGRPC), grpc.ForceServerCodecV2(codec{}), grpc.WaitForHandlers(true),
-		grpc.MaxRecvMsgSize(s.cfg.MaxRequestBytes+slackBytes), grpc.MaxHeaderListSize(maxHeaderBytes),
+		grpc.MaxRecvMsgSize(s.cfg.MostRequestBytes+slackBytes), grpc.MaxHeaderListSize(maxHeaderBytes),
 		grpc.StaticStreamWindowSize(windowBytes), grpc.StaticConnWindowSize(16*windowBytes), grpc.WriteBufferSize(writeBytes),
 		grpc.NumStreamWorkers(uint32(workersPerCore*runtime.GOMAXPROCS(0))), grpc.ConnectionTimeout(openTime),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPingTime, PermitWithoutStream: true}),
@@ -115,7 +115,7 @@ func (w *grpcWire) close() {
 	if w.conn.calls.Add(-1) == 0 {
 		w.conn.received(int(w.conn.unread.Load()))
 	} else if !w.read.Load() {
-		w.conn.received(w.conn.server.cfg.MaxRequestBytes + slackBytes)
+		w.conn.received(w.conn.server.cfg.MostRequestBytes + slackBytes)
 	}
 }
 
@@ -171,10 +171,21 @@ func (c *conn) encode(m proto.Message) (mem.BufferSlice, error) {
 	return append(data, chunks...), nil
 }
 
+// checkMessage refuses what etcd's gRPC would not even read.
+func (s *Server) checkMessage(length int64) error {
+	if limit := int64(s.maxRequestBytes() + slackBytes); length > limit {
+		return status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", length, limit)
+	}
+	return nil
+}
+
 // decode reads a request. It first refuses those whose structs would take far more than their
 // bytes.
 func (s *Server) decode(b []byte, m proto.Message) error {
-	if len(b) > s.cfg.MaxRequestBytes {
+	if err := s.checkMessage(int64(len(b))); err != nil {
+		return err
+	}
+	if len(b) > s.maxRequestBytes() {
 		return rpctypes.ErrGRPCRequestTooLarge
 	}
 	if _, txn := m.(*pb.TxnRequest); txn && len(b) > 2*mvcc.MaxOperations && countOperations(b, 0) > mvcc.MaxOperations {

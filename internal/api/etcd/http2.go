@@ -118,11 +118,11 @@ func (f *framedWire) receive(m proto.Message) (size int, err error) {
 		return 0, status.Error(codes.Canceled, err.Error())
 	}
 	server, memory, length := f.conn.server, &f.conn.owner.Memory, int64(binary.BigEndian.Uint32(header[1:]))
-	switch limit := int64(server.cfg.MaxRequestBytes + slackBytes); {
-	case header[0] != 0:
+	if header[0] != 0 {
 		return 0, status.Error(codes.Unimplemented, "raftcask: requests must not be compressed")
-	case length > limit:
-		return 0, status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", length, limit)
+	}
+	if err := server.checkMessage(length); err != nil {
+		return 0, err
 	}
 	memory.Take(length)
 	defer memory.Take(-length)

@@ -44,7 +44,7 @@ func (c *call) deleteRange(r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, e
 }
 
 func (c *call) txn(r *pb.TxnRequest) (*pb.TxnResponse, error) {
-	request, err := txnRequest(r, c.server.cfg.MaxTxnOps)
+	request, err := txnRequest(r, int(c.server.txnOps.Load()))
 	if err != nil {
 		return nil, err
 	}

@@ -139,7 +139,7 @@ type list struct {
 }
 
 func (c *call) newList(field protowire.Number) list {
-	return list{buffers: buffers{c.conn}, field: field, most: min(chunkBytes, c.server.cfg.MaxRequestBytes/2)}
+	return list{buffers: buffers{c.conn}, field: field, most: min(chunkBytes, c.server.maxRequestBytes()/2)}
 }
 
 // elementBytes returns what an element of a size takes in a list.

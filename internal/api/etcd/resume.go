@@ -18,6 +18,16 @@ import (
 
 func (w *watch) name() mvcc.QuietName { return mvcc.NameWatch(w.Span, w.noPut, w.noDelete) }
 
+// untilNote returns the time until noteQuiet is due. It is at most a minute, because etcd-history can
+// change meanwhile.
+func (s *stream) untilNote(last time.Time) time.Duration {
+	interval := s.server.cfg.History.QuietInterval()
+	if interval == 0 {
+		return time.Minute
+	}
+	return min(interval-time.Since(last), time.Minute)
+}
+
 // noteQuiet records the watches that have had no event since its last call; see mvcc.Quiet.
 func (s *stream) noteQuiet() {
 	s.sub.look(0)

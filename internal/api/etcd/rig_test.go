@@ -27,9 +27,10 @@ func newRig(t *testing.T) *rig {
 	log, history := slog.New(slog.DiscardHandler), &fakeHistory{revision: 1, keys: map[string]mvcc.KeyValue{}}
 	d := dispatch.New(dispatch.Config{Logger: log}, dispatchtest.Backend{Store: fakeUsers{users: acl.New("")}})
 	s := &Server{
-		cfg: Config{Dispatcher: d, History: history, Cluster: fakeCluster{}, MaxRequestBytes: DefaultMaxRequestBytes},
+		cfg: Config{Dispatcher: d, History: history, Cluster: fakeCluster{}, MostRequestBytes: DefaultMaxRequestBytes},
 		log: log, pool: newPool(), tail: newTail(history, log), ctx: t.Context(),
 	}
+	s.SetLimits(DefaultMaxRequestBytes, DefaultMaxTxnOps)
 	s.metrics, s.contact = newMetrics(s), newContact(s)
 	return &rig{t, s, history}
 }

@@ -81,7 +81,8 @@ func (c *call) watch() (err error) {
 	requests := preparedRequestsOf(c, 0, c.watchPreparer())
 	tick := time.NewTicker(c.server.cfg.ProgressInterval)
 	defer tick.Stop()
-	notes := time.Tick(c.server.cfg.History.QuietInterval())
+	noted := time.Now()
+	notes := time.After(s.untilNote(noted))
 	for s.lastQuietRevision = s.sub.next; requests != nil || len(s.watches) > 0; {
 		again, err := s.advance()
 		if err != nil || requests == nil && len(s.watches) == 0 {
@@ -94,7 +95,11 @@ func (c *call) watch() (err error) {
 		case <-tick.C:
 			err = s.tick()
 		case <-notes:
-			s.noteQuiet()
+			if s.untilNote(noted) <= 0 {
+				s.noteQuiet()
+				noted = time.Now()
+			}
+			notes = time.After(s.untilNote(noted))
 		case <-c.troubled:
 			err = s.leave()
 		case r := <-requests:

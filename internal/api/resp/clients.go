@@ -32,7 +32,7 @@ func clientsOfType(t []byte) (clientFilter, *command.Reply) {
 
 // clientList answers CLIENT LIST [TYPE type | ID id … | COUNTS].
 func (s *Server) clientList(c *session, spec *command.Spec, line [][]byte) command.Reply {
-	keep, elsewhere := clientFilter(func(*session) bool { return true }), s.cfg.SingleRedis
+	keep, elsewhere := clientFilter(func(*session) bool { return true }), s.single()
 	describe, nameBytes := (*session).describe, math.MaxInt
 	switch args := line[2:]; {
 	case len(args) == 0:
@@ -96,7 +96,7 @@ var errLongList = command.Err("ERR the list takes more memory than --client-memo
 
 // clientKill answers CLIENT KILL address, and CLIENT KILL filter value [filter value ...].
 func (s *Server) clientKill(c *session, spec *command.Spec, line [][]byte) command.Reply {
-	args, elsewhere := line[2:], s.cfg.SingleRedis
+	args, elsewhere := line[2:], s.single()
 	filters := []clientFilter{byAddress(args[0])}
 	var target killTarget
 	if len(args) > 1 {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/describe"
+	"github.com/raftcask/raftcask/internal/dispatch"
 )
 
 // TestKilledClientsAreGone: a client that kills its own connection still gets its reply first.
@@ -189,19 +190,7 @@ func TestSlowCommandsAreFound(t *testing.T) {
 	}
 	srv := start(t, Config{}, fake)
 	c := dial(t, srv)
-	set := func(name, value string) {
-		t.Helper()
-		for _, p := range srv.Settings() {
-			if p.Name == name {
-				apply, bad := p.Set(value)
-				if bad != "" {
-					t.Fatal(bad)
-				}
-				apply()
-			}
-		}
-	}
-	set("slowlog-log-slower-than", "5000")
+	srv.dispatcher.SetPolicy(dispatch.Policy{SlowerThanMicros: 5000, SlowLogLen: 128})
 	c.ask("CLIENT SETNAME me", "+OK\r\n")
 	c.ask("SET k v PX 100000", "+OK\r\n")
 	c.send(encode("MULTI") + encode("MSET", "a", strings.Repeat("x", 200), "b", "y") + encode("EXEC"))
@@ -216,7 +205,7 @@ func TestSlowCommandsAreFound(t *testing.T) {
 			t.Errorf("SLOWLOG GET has no %q: %q", want, got)
 		}
 	}
-	set("slowlog-max-len", "1")
+	srv.dispatcher.SetPolicy(dispatch.Policy{SlowerThanMicros: 5000, SlowLogLen: 1})
 	c.ask("SLOWLOG LEN", ":1\r\n")
 	c.ask("SLOWLOG RESET", "+OK\r\n")
 	c.ask("SLOWLOG GET -1", "*0\r\n")

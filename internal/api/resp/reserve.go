@@ -101,7 +101,7 @@ func (c *session) turnAway() {
 func (s *Server) nudgeIdle() {
 	s.mu.Lock()
 	candidates := s.reserve
-	if s.dispatcher.IdleTimeout() > 0 {
+	if s.dispatcher.Policy().IdleTimeout > 0 {
 		candidates = s.sessions
 	}
 	var idle []*session
@@ -120,7 +120,7 @@ func (s *Server) nudgeIdle() {
 
 // overdue reports whether the client has been silent for too long. Any goroutine may call it.
 func (c *session) overdue() bool {
-	limit := c.srv.dispatcher.IdleTimeout()
+	limit := c.srv.dispatcher.Policy().IdleTimeout
 	if c.silentInReserve() {
 		limit = c.srv.loginTimeout / 2
 	}

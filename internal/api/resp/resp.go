@@ -62,9 +62,6 @@ type Config struct {
 	// not apply to them.
 	Certified bool
 
-	// SingleRedis makes the port answer as a Redis without replicas and cluster support does: CLUSTER
-	// and SENTINEL are refused, HELLO says "master", and CLIENT LIST and KILL cover all nodes.
-	SingleRedis bool
 	// Zone is what HELLO reports as availability_zone, as Valkey does. Empty: the field is left
 	// out.
 	Zone string

@@ -454,7 +454,7 @@ func (c *session) refuses(spec *command.Spec) *command.Reply {
 		return &errOnlyHello
 	case c.sentinel: // --redis-mode is about the Redis port
 		return nil
-	case c.srv.cfg.SingleRedis || c.srv.dispatcher.NoCluster():
+	case c.srv.dispatcher.Policy().NoCluster:
 		return c.srv.lacks(spec)
 	}
 	return nil

@@ -11,7 +11,7 @@ import (
 
 // The dispatcher has these figures. They include the clients of other front ends that share it.
 
-// Settings returns the settings that CONFIG SET can change. A change lasts until the node stops.
+// Settings returns those that CONFIG SET changes at one node, until it stops.
 func (s *Server) Settings() []describe.Param {
 	own := setting.Number("maxclients", s.maxClients.Load(), 1, math.MaxInt64, s.maxClients.Store)
 	return append([]describe.Param{own}, s.dispatcher.Settings()...)

@@ -13,12 +13,14 @@ var (
 	errNoSentinel = command.UnknownCommand([][]byte{[]byte("sentinel")})
 )
 
+func (s *Server) single() bool { return s.dispatcher.Policy().SingleRedis }
+
 // lacks returns the reply to a command that a Redis without cluster support lacks, or nil.
 func (s *Server) lacks(spec *command.Spec) *command.Reply {
 	switch container, _, _ := strings.Cut(spec.Name, "|"); {
 	case container == "cluster":
 		return &errNoCluster
-	case container == "sentinel" && s.cfg.SingleRedis:
+	case container == "sentinel" && s.single():
 		return &errNoSentinel
 	}
 	return nil
@@ -26,7 +28,7 @@ func (s *Server) lacks(spec *command.Spec) *command.Reply {
 
 // role returns the role for HELLO.
 func (s *Server) role() string {
-	if s.cfg.SingleRedis {
+	if s.single() {
 		return "master"
 	}
 	return s.dispatcher.Role()

@@ -67,10 +67,11 @@ const (
 
 // Engine implements command.Interpreter.
 type Engine struct {
-	limits      Limits
-	quiet       Limits    // for dry runs, which tell the node nothing
-	long, short runner    // for a script beside the proposer, and for all others
-	spare       sync.Pool // of *runner, for dry runs
+	limits            Limits       // its Time and MemoryBytes are only the first values
+	time, memoryBytes atomic.Int64 // see SetBudget
+	quiet             Limits       // for dry runs, which tell the node nothing
+	long, short       runner       // for a script beside the proposer, and for all others
+	spare             sync.Pool    // of *runner, for dry runs
 
 	compilers [2]chan struct{} // a place for each short, and for each long script that Compile works on
 
@@ -111,7 +112,15 @@ func New(limits Limits) *Engine {
 	}
 	quiet := limits
 	quiet.Administers, quiet.Ran, quiet.Subscribers = nil, nil, nil
-	return &Engine{limits: limits, quiet: quiet, known: map[string]*compiled{}, libraries: map[string]*compiled{}, compilers: [2]chan struct{}{make(chan struct{}, 2), make(chan struct{}, 1)}}
+	e := &Engine{limits: limits, quiet: quiet, known: map[string]*compiled{}, libraries: map[string]*compiled{}, compilers: [2]chan struct{}{make(chan struct{}, 2), make(chan struct{}, 1)}}
+	e.SetBudget(limits.Time, limits.MemoryBytes)
+	return e
+}
+
+// SetBudget changes Limits.Time and Limits.MemoryBytes for the scripts that begin later.
+func (e *Engine) SetBudget(limit time.Duration, memoryBytes int) {
+	e.time.Store(int64(limit))
+	e.memoryBytes.Store(int64(memoryBytes))
 }
 
 // Time returns how long a script may take, or 0 if e is nil.
@@ -119,7 +128,7 @@ func (e *Engine) Time() time.Duration {
 	if e == nil {
 		return 0
 	}
-	return e.limits.Time
+	return time.Duration(e.time.Load())
 }
 
 // Run implements command.Interpreter. It compiles the scripts that it does not know yet. A caller
@@ -299,7 +308,7 @@ func (e *Engine) eval(tx command.Tx, s *compiled, call *command.Call, readOnly b
 	if bad != nil {
 		return *bad
 	}
-	j := job{call: call, name: s.sha, chunk: sandbox.ScriptChunk, time: e.limits.Time}
+	j := job{call: call, name: s.sha, chunk: sandbox.ScriptChunk, time: e.Time()}
 	j.readOnly = readOnly || slices.Contains(s.flags, noWrites)
 	j.allowOOM = slices.Contains(s.flags, allowOOM)
 	return e.execute(tx, j, func(h *scriptHost) error { return h.callScript(s, keys, argv) })
@@ -346,7 +355,7 @@ func (e *Engine) execute(tx command.Tx, j job, start func(*scriptHost) error) co
 	}
 	bounded := command.Bound(tx, "script", j.time)
 	r := &run{job: j, limits: limits, tx: bounded, claim: env.Claim}
-	timer := r.meter.Start(sandbox.Budget{Time: j.time, MemoryBytes: e.limits.MemoryBytes, Work: bounded, Claim: r.claim})
+	timer := r.meter.Start(sandbox.Budget{Time: j.time, MemoryBytes: int(e.memoryBytes.Load()), Work: bounded, Claim: r.claim})
 	defer timer.Stop()
 	if j.call != nil {
 		r.caller, r.db = j.call.Caller(), j.call.DB

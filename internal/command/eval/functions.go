@@ -89,7 +89,7 @@ func (f *functions) call(call *command.Call) command.Reply {
 			return failed(err)
 		}
 	}
-	j := job{call: call, name: callee.Name, chunk: sandbox.LibraryChunk, readOnly: readOnly, time: f.limits.Time}
+	j := job{call: call, name: callee.Name, chunk: sandbox.LibraryChunk, readOnly: readOnly, time: f.Time()}
 	j.allowOOM = slices.Contains(callee.Flags, allowOOM)
 	return f.execute(f.tx, j, func(h *scriptHost) error { return h.callFunction(s, callee.Name, keys, argv) })
 }
@@ -137,7 +137,7 @@ func (f *functions) open(source string, taken func(name string) bool) (*library,
 		return nil, err
 	}
 	r := registration{names: map[string]bool{}}
-	reply := f.execute(f.tx, job{time: min(loadTime, f.limits.Time)}, func(h *scriptHost) error { return h.runLibrary(s, &r) })
+	reply := f.execute(f.tx, job{time: min(loadTime, f.Time())}, func(h *scriptHost) error { return h.runLibrary(s, &r) })
 	switch {
 	case reply.IsErr():
 		return nil, sandbox.PlainError("Error registering functions: " + reply.Text())

@@ -63,14 +63,7 @@ func (t *table) init() { t.readers, t.maxKeys = map[string][]*Listener{}, Defaul
 
 func trackedBytes(key string) int64 { return int64(len(key) + trackedOverhead) }
 
-// MaxTrackedKeys returns the value of tracking-table-max-keys.
-func (h *Hub) MaxTrackedKeys() int64 {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.table.maxKeys
-}
-
-// SetMaxTrackedKeys changes it.
+// SetMaxTrackedKeys changes tracking-table-max-keys.
 func (h *Hub) SetMaxTrackedKeys(n int64) {
 	h.mu.Lock()
 	defer h.unlock()

@@ -45,7 +45,7 @@ func (c *Conn) MayTakeJob(call command.Call) bool {
 		return true
 	}
 	for i := range call.Spec.KeysOf(call.Args) {
-		if key := call.Args[i]; joblib.RQJobPrefix(key) != nil || c.t.cfg.Patterns.Match(key) {
+		if key := call.Args[i]; joblib.RQJobPrefix(key) != nil || c.t.keys.Load().jobs.Match(key) {
 			return true
 		}
 	}

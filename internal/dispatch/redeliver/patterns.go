@@ -114,7 +114,7 @@ func checkPattern(pattern string) error {
 			braces++
 		case c == '}':
 			braces--
-		case c == ' ', c == ';', !unicode.IsPrint(c), unicode.Is(unicode.Quotation_Mark, c):
+		case c == ' ', c == ';', c == unicode.ReplacementChar, !unicode.IsPrint(c), unicode.Is(unicode.Quotation_Mark, c):
 			return fmt.Errorf("which contains %q: separate patterns by commas, and write ? for such a character in a name", c)
 		}
 	}

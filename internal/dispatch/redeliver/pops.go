@@ -97,11 +97,11 @@ func (t *Tracker) match(call *command.Call) (covered bool, exempt [][]byte) {
 	return covered, exempt
 }
 
-func (t *Tracker) protects(key []byte) bool { return !t.cfg.AtMostOnce.Match(key) }
+func (t *Tracker) protects(key []byte) bool { return !t.keys.Load().atMostOnce.Match(key) }
 
 // IsJob reports whether the rules for jobs apply to an element, and not those for plain elements.
 func (t *Tracker) IsJob(key, element []byte) bool {
-	return joblib.IsJob(key, element) || t.cfg.Patterns.Match(key)
+	return joblib.IsJob(key, element) || t.keys.Load().jobs.Match(key)
 }
 
 // mayShare reports whether two pops of a pipeline may share a record. That spares each further pop

@@ -61,17 +61,23 @@ type Runner func(ctx context.Context, calls []command.Call) []command.Reply
 
 // Config has what a Tracker needs of its node.
 type Config struct {
-	Patterns   Patterns                         // the keys whose elements are jobs, whatever they look like
-	AtMostOnce Patterns                         // the keys whose elements never return
-	Level      func() int                       // the feature level of this node's data
-	Try        Runner                           // does not wait for a leader
-	Peek       func(command.Call) command.Reply // reads this node's own data
-	Log        *slog.Logger
+	Level func() int                       // the feature level of this node's data
+	Try   Runner                           // does not wait for a leader
+	Peek  func(command.Call) command.Reply // reads this node's own data
+	Log   *slog.Logger
 }
+
+// namedKeys are the keys for which the operator has chosen other rules.
+type namedKeys struct{ jobs, atMostOnce Patterns }
+
+// SetPatterns names the keys whose elements are jobs, whatever they look like, and those whose
+// elements never return. It holds for later pops.
+func (t *Tracker) SetPatterns(jobs, atMostOnce Patterns) { t.keys.Store(&namedKeys{jobs, atMostOnce}) }
 
 // Tracker knows the open deliveries of one node.
 type Tracker struct {
 	cfg      Config
+	keys     atomic.Pointer[namedKeys]
 	random   [6]byte
 	work     wait.Signal
 	draining atomic.Bool
@@ -92,6 +98,7 @@ type Tracker struct {
 // New returns a tracker. The caller must call Run.
 func New(cfg Config) *Tracker {
 	t := &Tracker{cfg: cfg, work: wait.NewSignal(), counter: uint64(time.Now().UnixMicro())}
+	t.keys.Store(&namedKeys{})
 	_, _ = rand.Read(t.random[:]) // never fails
 	return t
 }

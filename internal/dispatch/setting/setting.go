@@ -5,6 +5,7 @@
 package setting
 
 import (
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -16,23 +17,41 @@ import (
 
 // Number describes an integer from least to most.
 func Number(name string, value, least, most int64, set func(int64)) describe.Param {
-	parse := func(text string) (int64, bool) { return command.ParseInt([]byte(text)) }
-	return bounded(name, value, least, most, set, parse, "argument couldn't be parsed into an integer")
+	return described(name, value, set, func(text string) (int64, error) { return ParseNumber(text, least, most) })
+}
+
+// ParseNumber reads an integer from least to most.
+func ParseNumber(text string, least, most int64) (int64, error) {
+	n, ok := command.ParseInt([]byte(text))
+	if !ok {
+		return 0, errors.New("argument couldn't be parsed into an integer")
+	}
+	return within(n, least, most)
 }
 
 // Bytes is Number for a size, which is written as for a flag. That includes Redis's units.
 func Bytes(name string, value, least, most int64, set func(int64)) describe.Param {
-	return bounded(name, value, least, most, set, parseBytes, "argument must be a memory value")
+	return described(name, value, set, func(text string) (int64, error) {
+		n, ok := parseBytes(text)
+		if !ok {
+			return 0, errors.New("argument must be a memory value")
+		}
+		return within(n, least, most)
+	})
 }
 
-func bounded(name string, value, least, most int64, set func(int64), parse func(string) (int64, bool), malformed string) describe.Param {
+func within(n, least, most int64) (int64, error) {
+	if n < least || n > most {
+		return 0, fmt.Errorf("argument must be between %d and %d inclusive", least, most)
+	}
+	return n, nil
+}
+
+func described(name string, value int64, set func(int64), parse func(string) (int64, error)) describe.Param {
 	return describe.Param{Name: name, Value: strconv.FormatInt(value, 10), Set: func(text string) (apply func(), bad string) {
-		n, ok := parse(text)
-		switch {
-		case !ok:
-			return nil, malformed
-		case n < least || n > most:
-			return nil, fmt.Sprintf("argument must be between %d and %d inclusive", least, most)
+		n, err := parse(text)
+		if err != nil {
+			return nil, err.Error()
 		}
 		return func() { set(n) }, ""
 	}}
@@ -45,13 +64,15 @@ func parseBytes(text string) (int64, bool) {
 
 // Switch describes a setting that is yes (1) or no (0).
 func Switch(name string, value int64, set func(int64)) describe.Param {
-	parse := func(text string) (int64, bool) {
-		if strings.EqualFold(text, "yes") {
-			return 1, true
+	param := described(name, value, set, func(text string) (int64, error) {
+		switch strings.ToLower(text) {
+		case "yes":
+			return 1, nil
+		case "no":
+			return 0, nil
 		}
-		return 0, strings.EqualFold(text, "no")
-	}
-	param := bounded(name, value, 0, 1, set, parse, "argument must be 'yes' or 'no'")
+		return 0, errors.New("argument must be 'yes' or 'no'")
+	})
 	param.Value = []string{"no", "yes"}[value]
 	return param
 }

@@ -86,7 +86,6 @@ func (f *Files) Flags(sentinelAddr string, queues ...string) []string {
 		"--password-file=" + f.AdminPassword,
 		"--tls-cert=" + f.Cert,
 		"--tls-key=" + f.Key,
-		"--redis-mode=sentinel",
 		"--sentinel-addr=" + sentinelAddr,
 	}
 	if len(queues) > 0 {

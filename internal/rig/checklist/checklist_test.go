@@ -8,7 +8,6 @@ import (
 
 func TestClusterIsTheOneThatTheManualRecommends(t *testing.T) {
 	for page, want := range map[string]string{
-		"production.md":    "`redis-mode: sentinel`",
 		"users.md":         "~app:* " + rights + "`",
 		"first-cluster.md": "-name prime256v1",
 	} {

@@ -21,11 +21,13 @@ import (
 	"github.com/raftcask/raftcask/internal/server/admin/timeline"
 	"github.com/raftcask/raftcask/internal/server/admin/topology"
 	"github.com/raftcask/raftcask/internal/server/admin/view"
+	"github.com/raftcask/raftcask/internal/server/policy"
 	"github.com/raftcask/raftcask/internal/server/secrets"
 )
 
 // Commands has the parts of a node that the commands need.
 type Commands struct {
+	Settings *policy.Keeper
 	Node     *cluster.Node
 	View     *view.View
 	Timeline *timeline.Timeline

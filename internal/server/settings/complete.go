@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/raftcask/raftcask/cluster"
+	"github.com/raftcask/raftcask/internal/server/policy"
 	"github.com/raftcask/raftcask/internal/sys/flagset"
 	"github.com/raftcask/raftcask/internal/sys/network"
 )
@@ -18,6 +19,12 @@ import (
 func (o *Options) Complete(flags *pflag.FlagSet, getenv func(name string) string) error {
 	o.getenv = getenv
 	o.noteSources(flags)
+	if o.singleRedis {
+		if mode := o.Policy.RedisMode; mode != "" && mode != policy.Single {
+			return flagset.Usagef("--single-redis contradicts --redis-mode %s: leave one of them out", mode)
+		}
+		o.Policy.RedisMode, o.Sources.Given = policy.Single, append(o.Sources.Given, policy.RedisMode)
+	}
 	if !flags.Changed("bootstrap-expect") && len(o.Join) == 0 {
 		o.BootstrapExpect = 1
 	}
@@ -29,19 +36,9 @@ func (o *Options) Complete(flags *pflag.FlagSet, getenv func(name string) string
 		return flagset.Usagef("--bootstrap-expect 1 contradicts --join: without its volume, the node would create a second cluster; " +
 			"leave --bootstrap-expect out, and if there is no cluster yet, run \"raftcask cluster init --nodes 1\"")
 	}
-	if o.Voters%2 == 0 {
-		return flagset.Usagef("--voters %d: must be odd: %d voters survive no more failures than %d", o.Voters, o.Voters, o.Voters-1)
-	}
 	if err := cluster.CheckZone(o.Zone); err != nil {
 		return flagset.Usagef("--zone: %v", err)
 	}
-	if o.ScriptTime <= 0 || o.ScriptTime > maxScriptTime {
-		return flagset.Usagef("--script-time %v: must be at most %v", o.ScriptTime, maxScriptTime)
-	}
-	if o.SingleRedis && flags.Changed("redis-mode") && o.redisMode != "single" {
-		return flagset.Usagef("--single-redis contradicts --redis-mode %s: leave one of them out", o.redisMode)
-	}
-	o.SingleRedis, o.NoCluster = o.SingleRedis || o.redisMode == "single", o.redisMode == "sentinel"
 	o.Limits.Memory.Default = !flags.Changed("max-memory")
 	if !flags.Changed("max-value-bytes") {
 		o.Engine.MaxValueBytes = 0 // the node chooses when it knows its volume

@@ -25,7 +25,7 @@ func (o *Options) noteSources(flags *pflag.FlagSet) {
 			o.ignore(fmt.Sprintf("%s: %q in %s has no effect: a flag or a variable says %q", f.Name, other.Value, o.File, f.Value),
 				"To apply it, start the node without --"+f.Name+" and without its variable.")
 		}
-		if strings.HasPrefix(f.Name, "etcd-") && f.Name != "etcd-addr" && f.Name != "etcd-history" && o.Etcd.Bind == "" && f.Value.String() != f.DefValue {
+		if strings.HasPrefix(f.Name, "etcd-") && f.Name != "etcd-addr" && o.Policy.Find(f.Name) == nil && o.Etcd.Bind == "" && f.Value.String() != f.DefValue {
 			o.ignore("--"+f.Name+" has no effect: the node has no port for etcd's API", "To apply it, set --etcd-addr.")
 		}
 	})

@@ -48,6 +48,17 @@ func (v value[T]) Set(text string) error {
 	return err
 }
 
+// Checked is the value that plain makes, but it also refuses what check refuses.
+func Checked[T any](to *T, plain func(*T) pflag.Value, check func(T) error) pflag.Value {
+	parse := func(text string) (parsed T, err error) {
+		if err = plain(&parsed).Set(text); err == nil {
+			err = check(parsed)
+		}
+		return parsed, err
+	}
+	return value[T]{to, plain(to).Type(), parse, func(v T) string { return plain(&v).String() }}
+}
+
 func asItIs(text string) string { return text }
 
 // HostPort is an address to listen on. A host alone gets the port of the default.

@@ -68,7 +68,7 @@ var clientChanges = []change{
 	}},
 	// A node that lags says OK to a change of the users, and goes on with the old ones.
 	{"users-change-without-the-node", "internal/server TestNodeThatLagsHasAUserWhenItHasChangedIt", `goes by the old password`, edits{
-		{"internal/server/accounts/accounts.go", `max(a.Timeout, executor.LeaderWait)`, `executor.LeaderWait`},
+		{"internal/server/accounts/accounts.go", `max(a.Timeout(), executor.LeaderWait)`, `executor.LeaderWait`},
 	}},
 	// A node that lags refuses the password of a new user.
 	{"new-users-are-unknown", "internal/server TestNewUserLogsInAtANodeThatLags", `WRONGPASS.*want ".OK"`, edits{

@@ -4,7 +4,7 @@ package main
 var heldChanges = []change{
 	// An election reaches programs as an error reply.
 	{"refused-without-a-leader", "internal/dispatch TestCommandsWaitForALeader", `must wait, and got`, edits{
-		{"internal/dispatch/run_hold.go", `if failFast || d.cfg.LeaderWait == 0 ||`, `if true ||`},
+		{"internal/dispatch/run_hold.go", `if failFast || d.Policy().LeaderWait == 0 ||`, `if true ||`},
 	}},
 	// A write that may have been applied is sent again.
 	{"unknown-is-held", "internal/dispatch TestOnlyRefusalsThatPassAreHeld", `want \(error\) UNKNOWN|attempts, want 1`, edits{

@@ -4,7 +4,7 @@ package main
 var popChanges = []change{
 	// Only the keys that --redeliver names are protected.
 	{"pops-need-a-setting", "internal/server TestKilledNodeLosesNoJobOfPlainWorkers", `[1-9]\d* jobs are lost`, edits{
-		{"internal/dispatch/redeliver/pops.go", `!t.cfg.AtMostOnce.Match(key)`, `t.cfg.Patterns.Match(key)`},
+		{"internal/dispatch/redeliver/pops.go", `!t.keys.Load().atMostOnce.Match(key)`, `t.keys.Load().jobs.Match(key)`},
 	}},
 	// A pop from a sorted set leaves no record.
 	{"sorted-pops-are-lost", "internal/server TestPopWhoseReplyIsLostLosesNoElement", `ZPOPMIN @" has left`, edits{

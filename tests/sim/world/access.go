@@ -22,6 +22,7 @@ import (
 	"github.com/raftcask/raftcask/client"
 	"github.com/raftcask/raftcask/internal/rig/checklist"
 	"github.com/raftcask/raftcask/internal/server"
+	"github.com/raftcask/raftcask/internal/server/policy"
 	"github.com/raftcask/raftcask/internal/sys/network/simnet"
 	"github.com/raftcask/raftcask/tests/integration/harness"
 	"github.com/raftcask/raftcask/tests/internal/workload"
@@ -55,9 +56,9 @@ func newSecurity(machines []*machine) security {
 
 // configure does what checklist.Files.Flags does, except for the settings that the operator changes.
 func (s *security) configure(cfg *server.Config, sentinel server.Address) {
-	cfg.Password, cfg.NoCluster = checklist.AdminPassword, true
+	cfg.Password, cfg.Policy.RedisMode = checklist.AdminPassword, policy.Sentinel
 	cfg.ClientTLS = server.ClientTLS{Cert: s.files.Cert, Key: s.files.Key}
-	cfg.Sentinel.Address = sentinel
+	cfg.Sentinel = sentinel
 }
 
 // withLogin completes a command line of the operator, if it connects to the cluster.

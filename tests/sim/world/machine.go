@@ -16,6 +16,7 @@ import (
 	"github.com/raftcask/raftcask/internal/data/keyspace"
 	"github.com/raftcask/raftcask/internal/dispatch/redeliver"
 	"github.com/raftcask/raftcask/internal/server"
+	"github.com/raftcask/raftcask/internal/server/policy"
 	"github.com/raftcask/raftcask/internal/sys/host"
 	"github.com/raftcask/raftcask/internal/sys/network/simnet"
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
@@ -176,32 +177,33 @@ func (p *process) configLocked() server.Config {
 	plan, boot, bootedAt := &p.w.plan, fmt.Sprint(p.name, p.boots), p.bootedAt
 	address := func(port uint16) server.Address { return server.Address{Bind: p.at(port)} }
 	cfg := server.Config{
-		ID: p.name, DataDir: dataDir, MaxClients: 1000, ClientMemory: 64 << 20, LeaderWait: plan.leaderWait,
+		ID: p.name, DataDir: dataDir, MaxClients: 1000, ClientMemory: 64 << 20, Policy: policy.Defaults(4 << 30), // with little, Go's real heap would decide when a script's memory is counted
 		Resp: address(respPort), HTTP: address(httpPort), Peer: address(peerPort), Gossip: address(gossipPort),
 		Etcd: server.Etcd{Address: address(etcdPort)}, Access: server.Access{Secret: p.settings.secret},
 	}
 	cfg.Join, cfg.BootstrapExpect, cfg.MaxLevel = p.settings.join, p.settings.founders, p.settings.maxLevel
 	cfg.Alone = cfg.BootstrapExpect == 1 // as in package settings
-	cfg.Voters, cfg.NonVoter, cfg.ReadLease, cfg.Version = plan.voters, p.isReplica(), plan.readLease, "simulated"
+	cfg.Policy.Voters, cfg.NonVoter, cfg.ReadLease, cfg.Version = plan.voters, p.isReplica(), plan.readLease, "simulated"
 	cfg.Logger = slog.New(slog.NewTextHandler(p, &slog.HandlerOptions{Level: slog.LevelDebug}))
-	cfg.Zone, cfg.Timing.Replace = p.zone(), plan.replaceAfter
-	cfg.ScriptBytes = 4 << 30 // with little, Go's real heap would decide when a script's memory is counted
+	cfg.Zone, cfg.Policy.ReplaceAfter = p.zone(), plan.replaceAfter
+	cfg.Policy.LeaderWait, cfg.Policy.EtcdHistory, cfg.Policy.RedisMode = plan.leaderWait, 0, policy.Cluster
+	cfg.Sources.Given = []string{policy.RedisMode, "at-most-once"} // the checks of dialogs and jobs fail if the cluster loses them
 	cfg.Limits.SnapshotBytes, cfg.Limits.TrailingBytes = plan.snapshotBytes, plan.snapshotBytes/int64(2+rand.IntN(10))
 	cfg.Engine = engine.Options{
 		MaxValueBytes: model.MaxValueBytes, SegmentBytes: 128 << 10, Scrub: engine.ScrubPolicy{Disabled: plan.care.scrub == 0, Interval: plan.care.scrub},
 		Now: func() time.Time { return time.Now().Add(time.Duration(p.ahead.Load())) },
 	}
 	if p.settings.shipped {
-		cfg.Limits.SnapshotBytes, cfg.Limits.TrailingBytes, cfg.Engine.SegmentBytes, cfg.LeaderWait = 0, 0, 8<<20, shippedLeaderWait
+		cfg.Limits.SnapshotBytes, cfg.Limits.TrailingBytes, cfg.Engine.SegmentBytes, cfg.Policy.LeaderWait = 0, 0, 8<<20, shippedLeaderWait
 	}
 	if plan.checklist {
 		p.w.security.configure(&cfg, address(sentinelPort))
 		cfg.Optional.TLS = plan.seed%3 == 0 // each connection then begins as one without TLS
 	}
 	if p.settings.redeliver {
-		cfg.Redeliver = must(redeliver.ParsePatterns(workload.NamedQueues))
+		cfg.Policy.Redeliver = must(redeliver.ParsePatterns(workload.NamedQueues))
 	}
-	*server.AtMostOnceOf(&cfg) = must(redeliver.ParsePatterns(exemptKeys))
+	cfg.Policy.AtMostOnce = must(redeliver.ParsePatterns(exemptKeys))
 	if plan.hostNames {
 		cfg.Peer.Advertise = fmt.Sprint(p.hostName(), ":", peerPort)
 	}

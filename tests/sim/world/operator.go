@@ -59,7 +59,7 @@ var commands = []command{
 		return w.send(w.anyMachine(), "ACL", "SETUSER", "guest", "on", "nopass", "+get", "resetkeys", "~"+strconv.Itoa(rand.IntN(9)))
 	}},
 	{name: "switch keyspace events", do: func(w *world) bool {
-		return w.send(w.anyMachine(), "CONFIG", "SET", "notify-keyspace-events", []string{"", "KEA"}[rand.IntN(2)])
+		return w.send(w.anyMachine(), "CONFIG", "SET", "notify-keyspace-events", []string{"", "KEA"}[rand.IntN(2)], "tracking-table-max-keys", strconv.Itoa(1e6+rand.IntN(9)))
 	}},
 	{name: "pause clients", do: func(w *world) bool {
 		m, pause := w.anyMachine(), upTo(5*time.Second)

@@ -29,7 +29,7 @@ func healthy() Answer {
 			Vitals: &vitals.Vitals{
 				Time: now, Disk: vitals.Use{Used: 10 * gib, Limit: 100 * gib}, SegmentBytes: gib / 4, Memory: vitals.Use{Used: gib, Limit: 10 * gib},
 				Files: vitals.Use{Used: 50, Limit: 1000}, Clients: vitals.Use{Used: 1, Limit: 100}, Recent: vitals.Events{Syncs: 1000, SyncSeconds: 2},
-				Settings: map[string]string{"voters": "5"}, OnNetwork: true, TLS: true,
+				Settings: map[string]string{"max-value-bytes": "5"}, OnNetwork: true, TLS: true,
 				Certificates: []vitals.Certificate{{Setting: "tls-cert", From: now.Add(-day), Until: now.Add(60 * day)}},
 			},
 		})
@@ -111,7 +111,7 @@ func TestFindings(t *testing.T) {
 			"unknown nodes [n1 n2 n3]", "unknown elections", "unknown settings", "unknown clocks", "unknown syncs", "unknown reads", "unknown disk", "unknown memory",
 			"unknown files", "unknown clients", "unknown queues", "unknown certificates", "unknown security", "unknown backup",
 		}},
-		{"settings", n2(func(n *node) { n.Vitals.Settings["voters"] = "3" }), []string{"action settings [] --voters is 3 on n2; 5 on n1, n3"}},
+		{"settings", n2(func(n *node) { n.Vitals.Settings["max-value-bytes"] = "3" }), []string{"action settings [] --max-value-bytes is 3 on n2; 5 on n1, n3"}},
 		{"bootstrap-expect", all(func(n *node) { n.Vitals.Founds = true }), []string{"note settings [n1 n2 n3] could create"}},
 		{"one clock", n2(func(n *node) { n.Vitals.ClockOffsetMS = -90_000 }), []string{"action clocks [n2] the clock is 90 seconds behind the cluster's"}},
 		{"all clocks", all(func(n *node) { n.Vitals.Time = now.Add(3 * time.Hour) }), []string{"action clocks [n1 n2 n3] the clock is 3 hours ahead of this machine's"}},

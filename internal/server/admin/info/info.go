@@ -20,6 +20,7 @@ import (
 	"github.com/raftcask/raftcask/internal/command"
 	"github.com/raftcask/raftcask/internal/command/describe"
 	"github.com/raftcask/raftcask/internal/data/feed"
+	"github.com/raftcask/raftcask/internal/dispatch"
 	"github.com/raftcask/raftcask/internal/dispatch/pubsub"
 	"github.com/raftcask/raftcask/internal/dispatch/setting"
 	"github.com/raftcask/raftcask/internal/executor"
@@ -44,9 +45,8 @@ type Reporter struct {
 	MaxValueBytes int
 	Started       time.Time
 	FirstIndex    uint64 // what the node had applied at its start
-	// SingleRedis makes the node report itself as a master without replicas and cluster support.
-	SingleRedis bool
-	NoCluster   bool // it reports no cluster support
+	// Policy says what the node reports of its replicas and of cluster support.
+	Policy func() *dispatch.Policy
 	// AwaitedKeys counts the keys for which clients wait.
 	AwaitedKeys func() int
 	// Scripts counts the scripts that SCRIPT LOAD has stored.
@@ -123,7 +123,7 @@ func (s *Reporter) persistenceLines() []describe.Param {
 }
 
 func (s *Reporter) clusterLines() []describe.Param {
-	if s.SingleRedis || s.NoCluster {
+	if s.Policy().NoCluster {
 		return params("cluster_enabled", "0")
 	}
 	return params("cluster_enabled", "1") // redis-py's cluster client requires it
@@ -246,7 +246,7 @@ func (s *Reporter) statsLines() []describe.Param {
 func (s *Reporter) replicationLines() []describe.Param {
 	status := s.Node.RaftStatus()
 	offset := number(status.Applied)
-	if s.SingleRedis || s.Node.Group().IsLeader() {
+	if s.Policy().SingleRedis || s.Node.Group().IsLeader() {
 		replicas := s.replicas()
 		lines := []string{"role", "master", "connected_slaves", number(len(replicas))}
 		for i, r := range replicas {
@@ -292,7 +292,7 @@ func (s *Reporter) leader() (id, addr string) {
 
 // replicas returns the other nodes that answered when this node last asked.
 func (s *Reporter) replicas() []describe.Replica {
-	if s.SingleRedis {
+	if s.Policy().SingleRedis {
 		return nil
 	}
 	var list []describe.Replica
@@ -310,7 +310,7 @@ func (s *Reporter) replicas() []describe.Replica {
 func (s *Reporter) Role() command.Reply {
 	group := s.Node.Group()
 	offset := int64(group.AppliedIndex())
-	if s.SingleRedis || group.IsLeader() {
+	if s.Policy().SingleRedis || group.IsLeader() {
 		return describe.RoleMaster(offset, s.replicas())
 	}
 	id, addr := s.leader()

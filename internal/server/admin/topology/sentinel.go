@@ -29,11 +29,11 @@ func (s *Finder) Sentinel(ctx context.Context, call command.Call) command.Reply 
 		return command.BulkString(hexID(s.Node.ID()))
 	case "masters":
 	default:
-		if string(call.Args[2]) == s.MasterName {
+		if string(call.Args[2]) == s.MasterName() {
 			break
 		}
 		s.Log.Warn("a client of Sentinel asks for an unknown master: change the name in the client, or set --sentinel-name on all nodes",
-			"asked", command.Quote(call.Args[2]), "sentinel_name", s.MasterName)
+			"asked", command.Quote(call.Args[2]), "sentinel_name", s.MasterName())
 		if sub == "get-master-addr-by-name" {
 			return command.NilArray()
 		}
@@ -94,7 +94,7 @@ func quorum(nodes []Node, ok bool) command.Reply {
 // describeMaster, describeReplicas and describeSentinels return all fields that Redis has. Fields
 // without a meaning here have the values of an idle Redis.
 func (s *Finder) describeMaster(nodes []Node, otherSentinels int, ok bool) command.Reply {
-	return describeNode(nodes[0], s.MasterName, "master", ok,
+	return describeNode(nodes[0], s.MasterName(), "master", ok,
 		"info-refresh", "0", "role-reported", "master", "role-reported-time", "0",
 		"config-epoch", strconv.FormatUint(s.term(), 10),
 		"num-slaves", strconv.Itoa(len(nodes)-1), "num-other-sentinels", strconv.Itoa(otherSentinels),

@@ -70,7 +70,7 @@ func (s *Finder) look(leader, addr string, alive, withTLS bool) []event {
 	if before == nil {
 		return nil
 	}
-	return now.eventsSince(before, s.MasterName)
+	return now.eventsSince(before, s.MasterName())
 }
 
 func (s *Finder) watchedFor(withTLS bool) *atomic.Pointer[watched] {

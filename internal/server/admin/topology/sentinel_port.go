@@ -35,7 +35,7 @@ func (s *Finder) otherSentinelPorts(nodes []Node, withTLS bool) (others []Node) 
 
 // SentinelRole answers ROLE on the Sentinel port.
 func (s *Finder) SentinelRole() command.Reply {
-	return command.Array(command.BulkString("sentinel"), command.Array(command.BulkString(s.MasterName)))
+	return command.Array(command.BulkString("sentinel"), command.Array(command.BulkString(s.MasterName())))
 }
 
 // SentinelInfo answers INFO on the Sentinel port, given the sections of the Redis port.
@@ -72,7 +72,7 @@ func (s *Finder) sentinelSection(withTLS bool) describe.Section {
 		}
 		lines[0].Value = "1"
 		lines = append(lines, describe.Param{Name: "master0", Value: fmt.Sprintf("name=%s,status=%s,address=%s:%d,slaves=%d,sentinels=%d",
-			s.MasterName, status, w.master.Host, w.master.Port, len(w.replicas), len(w.sentinels)+1)})
+			s.MasterName(), status, w.master.Host, w.master.Port, len(w.replicas), len(w.sentinels)+1)})
 	}
 	return describe.Section{Title: "Sentinel", Lines: func() []describe.Param { return lines }}
 }

@@ -32,9 +32,9 @@ type Finder struct {
 	GroupID  uint32
 	PeerAddr string // of this node, as advertised
 
-	MasterName string       // under which clients of Sentinel ask for the leader
-	Own        Ports        // of this node
-	Log        *slog.Logger // must limit its lines, because any client can cause one
+	MasterName func() string // under which clients of Sentinel ask for the leader
+	Own        Ports         // of this node
+	Log        *slog.Logger  // must limit its lines, because any client can cause one
 
 	ports atomic.Pointer[map[string]Ports] // by Node.ID; see NotePorts
 	// These two are nil until Announce has seen a leader.
