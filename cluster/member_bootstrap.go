@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -400,7 +401,8 @@ func (n *Node) waitingFor() string {
 	if refusal != "" {
 		return "the cluster to accept this node: " + refusal
 	}
-	seen := 1
+	seen, fresh := 1, []datadir.BootstrapMember{{ID: n.ID()}}
+	var twice error
 	for _, m := range members {
 		if m.ClusterID != "" {
 			return fmt.Sprintf("the leader of cluster %s to accept this node; if that cluster has a leader, its log says what is missing", m.ClusterID)
@@ -408,6 +410,8 @@ func (n *Node) waitingFor() string {
 		if m.Expect == n.cfg.BootstrapExpect {
 			seen++
 		}
+		twice = cmp.Or(twice, checkNameIsFree(fresh, m.ID))
+		fresh = append(fresh, datadir.BootstrapMember{ID: m.ID})
 	}
 	switch met := n.addrs.InCluster(); {
 	case id.Prepared == nil && len(met) > 0:
@@ -421,6 +425,8 @@ func (n *Node) waitingFor() string {
 		return strings.TrimSuffix(fmt.Sprintf("all %d nodes of the new cluster to agree: %s", len(id.Prepared.Members), foundingFailure), ": ")
 	case foundingFailure != "":
 		return "the other new nodes: " + foundingFailure
+	case twice != nil:
+		return "the other new nodes: " + twice.Error()
 	case n.gossip.Failure().Lasts():
 		return "the nodes of --join to accept this node"
 	case n.cfg.BootstrapExpect > 0 && seen >= n.cfg.BootstrapExpect:

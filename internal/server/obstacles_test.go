@@ -176,15 +176,17 @@ func TestNewNodeWithACertificateOfAnotherAuthoritySaysSo(t *testing.T) {
 
 func TestNewNodesOfOneNameSaySo(t *testing.T) {
 	t.Parallel()
-	withRack(t, 3, nil, func(r *rack) {
-		r.kill(r.machines...)
-		r.machines[2].name = "n2"
-		for _, m := range r.machines {
-			m.disk = simdisk.NewMem()
-			m.start()
-		}
-		r.machines[0].mustName("two new nodes are called n2")
-	})
+	for _, expect := range []int{3, 0} {
+		withRack(t, 3, nil, func(r *rack) {
+			r.kill(r.machines...)
+			r.machines[2].name = "n2"
+			for _, m := range r.machines {
+				m.disk, m.change = simdisk.NewMem(), func(cfg *Config) { cfg.BootstrapExpect = expect }
+				m.start()
+			}
+			r.machines[0].mustName("two new nodes are called n2")
+		})
+	}
 }
 
 // The addresses are those of the Helm chart, with the longest names that Kubernetes allows.

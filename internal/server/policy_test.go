@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -166,6 +167,7 @@ func TestInvalidConfigSetChangesNothing(t *testing.T) {
 			"voters 4": "must be odd", "leader-wait 20": "must be a duration", "script-time 11m": "at most 10m", "redis-mode clustered": "must be one of",
 			"sentinel-name a,b": "without spaces or commas", "etcd-history 1ms": "at least 1s", "at-most-once [a": "is not closed", `redeliver "a\xff"`: "which contains",
 			"slowlog-max-len -1": "between 0 and", "timeout 5 idle-timeout 5s": "duplicate", "read-lease yes": "Unknown option", "maxclients x": "integer",
+			"sentinel-name {{.name}}": "leftover of a template", "redeliver a,${QUEUE}": "leftover of a template",
 		} {
 			got := m.dial().send("CONFIG SET replace-after 1m maxmemory-clients 100mb notify-keyspace-events KEA " + bad).next()
 			if !strings.HasPrefix(got, "-ERR") || !strings.Contains(got, want) {
@@ -203,6 +205,22 @@ func TestEditedFlagAndConfigSetTakeTurns(t *testing.T) {
 				r.t.Errorf("the audit log has %s %d times", want, n)
 			}
 		}
+	})
+}
+
+func TestEditCountsAtANodeThatHasNeverReachedItsCluster(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, nil, func(r *rack) {
+		m := r.roles()[1]
+		r.leader().dial().send("CONFIG SET script-time 1m").gets("+OK")
+		r.kill(r.machines...)
+		m.disk = simdisk.NewMem()
+		m.restartWith(withFlags("script-time", "2m"))
+		time.Sleep(time.Second)
+		m.restartWith(withFlags("script-time", "3m"))
+		r.start(slices.DeleteFunc(slices.Clone(r.machines), func(other *rackMachine) bool { return other == m })...)
+		r.awaitSettings()
+		r.allAnswer("CONFIG GET script-time", "3m0s")
 	})
 }
 
@@ -250,6 +268,18 @@ func TestUpgradedClusterGoesByFlagsUntilItsLevelRises(t *testing.T) {
 		c.start()
 		r.awaitWhole()
 		r.allAnswer("INFO cluster", "cluster_enabled:1")
+	})
+}
+
+func TestUpgradedClusterKeepsItsRedisModeWithoutTheFlagBeforeItsLevelRises(t *testing.T) {
+	t.Parallel()
+	old := func(cfg *Config) { cfg.MaxLevel = keyspace.FloorLevel }
+	withRack(t, 3, func(cfg *Config) { old(cfg); withFlags("redis-mode", "sentinel")(cfg) }, func(r *rack) {
+		for _, m := range r.machines {
+			m.restartWith(old)
+			r.awaitSettings()
+		}
+		r.allAnswer("INFO cluster", "cluster_enabled:0")
 	})
 }
 

@@ -129,13 +129,13 @@ func filesOf(t *testing.T, dir string) map[string]string {
 	return files
 }
 
-// TestUpgradeIsRolledBackWithoutPreparation: nobody sets a flag. Release 0.12 opens the data of
+// TestUpgradeIsRolledBackWithoutPreparation: nobody sets a flag for it. Release 0.12 opens the data of
 // all nodes, and a backup that the new version has made.
 func TestUpgradeIsRolledBackWithoutPreparation(t *testing.T) {
 	t.Parallel()
 	old, c := harness.Release(t, "0.12"), harness.NewCluster(t, 3)
 	for _, n := range c.Nodes {
-		n.Program = old
+		n.Program, n.Flags = old, append([]string{"--redis-mode=sentinel"}, n.Flags...)
 	}
 	c.StartAll()
 	c.WaitReady()
@@ -172,7 +172,7 @@ func TestUpgradeIsRolledBackWithoutPreparation(t *testing.T) {
 	restored := startRestored(t, c, filepath.Join(c.Dir, "backup"), "r1", old)
 	wantReply(t, restored.Ask("ZCOUNT", "scores", "0", "1000"), int64(members))
 	backUp(t, filepath.Join(c.Dir, "later"), c.AddrList())
-	awaitReply(t, startRestored(t, c, filepath.Join(c.Dir, "later"), "r2", ""), "INFO cluster", "cluster_enabled:1") // it keeps its Redis mode
+	awaitReply(t, startRestored(t, c, filepath.Join(c.Dir, "later"), "r2", ""), "INFO cluster", "cluster_enabled:0") // without the flag
 }
 
 func TestRollingUpgradeFromRelease012(t *testing.T) {
@@ -218,7 +218,11 @@ func TestRollingUpgradeFromRelease012(t *testing.T) {
 	finalize(t, last)
 	useFeatures()
 	wantReply(t, fmt.Sprint(last.Ask("CONFIG", "SET", "leader-wait", "20s")), "OK")
-	awaitReply(t, first, "INFO cluster", "cluster_enabled:1") // a new cluster has 0
+	backUp(t, filepath.Join(c.Dir, "backup"), c.AddrList())
+	restored := harness.NewCluster(t, 0)
+	for _, n := range []*harness.Node{first, startRestored(t, restored, filepath.Join(c.Dir, "backup"), "r1", "")} {
+		awaitReply(t, n, "INFO cluster", "cluster_enabled:1") // a new cluster has 0
+	}
 	load.WaitForProgress(t, 200)
 	load.StopAndCheckAll(t, c.Nodes...)
 }

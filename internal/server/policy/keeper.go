@@ -1,14 +1,11 @@
 package policy
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json/v2"
 	"errors"
 	"log/slog"
-	"maps"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -40,8 +37,8 @@ type Config struct {
 }
 
 const (
-	// flagsFile is in the data directory. It has the flags of the last start whose edits are stored,
-	// as a JSON object.
+	// flagsFile is in the data directory. It has the flags of the last start, as a JSON object. After
+	// an edit, it changes only when the cluster has stored that.
 	flagsFile = "last-flags.json"
 	// lookEvery is how late a node learns of a change that it was not told of.
 	lookEvery = time.Second
@@ -153,11 +150,6 @@ var (
 	readCall      = command.Call{Spec: getRevSpec, Args: [][]byte{[]byte("getrev"), keyspace.Policy}}
 )
 
-// SetCall returns the call that stores a hidden key.
-func SetCall(key, value []byte) command.Call {
-	return command.Call{Spec: setSpec, Args: [][]byte{[]byte("set"), key, value}}
-}
-
 // learn applies the leader's record, and returns it as a message for Hear.
 func (k *Keeper) learn(ctx context.Context) (message []byte, ok bool) {
 	reply := k.cfg.Exec(ctx, []command.Call{readCall})[0]
@@ -172,6 +164,7 @@ func (k *Keeper) learn(ctx context.Context) (message []byte, ok bool) {
 // Run follows the stored settings, and stores this node's edits, until ctx ends.
 func (k *Keeper) Run(ctx context.Context) {
 	node := k.cfg.Node
+	k.rememberFirstStart()
 	for node.ClusterID() == "" || !k.hasLearned(ctx) {
 		if node.Removed() || !wait.For(ctx, learnPause) {
 			return
@@ -197,137 +190,6 @@ func (k *Keeper) hasLearned(ctx context.Context) bool {
 	return ok
 }
 
-// storePending never raises the feature level, so that a restart leaves the downgrade window open.
-func (k *Keeper) storePending(ctx context.Context) error {
-	k.storing.Lock()
-	defer k.storing.Unlock()
-	e := k.pendingEdits()
-	switch {
-	case e.now == nil && e.commands == nil:
-		return nil
-	case len(e.now)+len(e.last)+len(e.commands) == 0:
-		k.done(e)
-		return nil
-	case k.cfg.Node.Group().Level() < keyspace.LevelPolicy:
-		return nil
-	}
-	return k.store(ctx, e, nil)
-}
-
-func (k *Keeper) pendingEdits() edits {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.pending
-}
-
-// Set stores checked values for all nodes, together with other writes. The cluster must have
-// keyspace.LevelPolicy. The text of the error is a reply.
-func (k *Keeper) Set(ctx context.Context, values map[string]string, also ...command.Call) error {
-	k.storing.Lock()
-	defer k.storing.Unlock()
-	e := k.pendingEdits() // they are older, and must not undo this change later
-	e.commands = merged(e.commands, values)
-	return k.store(ctx, e, also)
-}
-
-// SetHere is Set for a cluster that cannot store settings yet. The values hold at this node, which
-// stores them if it still runs when the feature level rises.
-func (k *Keeper) SetHere(values map[string]string) {
-	k.storing.Lock()
-	defer k.storing.Unlock()
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.pending.commands = merged(k.pending.commands, values)
-	k.applyLocked()
-}
-
-func merged(older, newer flags) flags {
-	all := flags{}
-	maps.Copy(all, older)
-	maps.Copy(all, newer)
-	return all
-}
-
-// store changes the record, and tells the other nodes. The caller must hold k.storing.
-func (k *Keeper) store(ctx context.Context, e edits, also []command.Call) error {
-	for range changeTries {
-		wrote, lost, err := k.tryStore(ctx, e, also)
-		if err != nil {
-			return err
-		}
-		if lost {
-			continue
-		}
-		message, learned := k.learn(ctx) // if it fails, Run catches up
-		k.done(e)
-		if wrote && learned {
-			k.cfg.Tell(ctx, message)
-		}
-		return nil
-	}
-	return errors.New("TRYAGAIN not applied: others change the settings at the same time")
-}
-
-// tryStore reports lost if somebody else has changed the record in between.
-func (k *Keeper) tryStore(ctx context.Context, e edits, also []command.Call) (wrote, lost bool, err error) {
-	keys := [][]byte{keyspace.Policy}
-	replies := k.cfg.Exec(ctx, []command.Call{command.WatchCall(keys), readCall})
-	watched, ok := command.ParseWatched(keys, &replies[0])
-	if !ok {
-		return false, false, errors.New(replies[0].Text())
-	}
-	if replies[1].IsErr() {
-		return false, false, errors.New(replies[1].Text())
-	}
-	before, err := parseRecord(replies[1].Elems()[0].Bytes())
-	if err != nil {
-		return false, false, errors.New("ERR the stored settings cannot be read: " + err.Error())
-	}
-	after := before.with(e, k.cfg.Node.ClusterID())
-	if bytes.Equal(after.text(), before.text()) && len(also) == 0 {
-		return false, false, nil
-	}
-	writes := append([]command.Call{SetCall(keyspace.Policy, after.text())}, also...)
-	reply := k.cfg.Exec(ctx, []command.Call{command.TransactionCall(watched, writes)})[0]
-	if reply.Kind() == command.KindNilArray {
-		return false, true, nil
-	}
-	for _, r := range append([]command.Reply{reply}, reply.Elems()...) {
-		if r.IsErr() {
-			return false, false, errors.New(r.Text())
-		}
-	}
-	k.audit(before, after)
-	return true, false, nil
-}
-
-func (k *Keeper) audit(before, after record) {
-	for _, name := range slices.Sorted(maps.Keys(after.Settings)) {
-		e, standard := after.Settings[name], new("(default)")
-		value, by := *cmp.Or(e.Value, standard), "this node's settings"
-		if e.ByCommand {
-			by = "CONFIG SET"
-		}
-		if old := *cmp.Or(before.Settings[name].Value, standard); value != old {
-			k.cfg.Audit.Info("audit", "event", "setting", "setting", name, "value", value, "before", old, "by", by)
-		}
-	}
-}
-
-// done notes that the edits are stored. The caller must hold k.storing.
-func (k *Keeper) done(e edits) {
-	if e.now != nil && (e.last == nil || !maps.Equal(e.last, e.now)) {
-		text, _ := json.Marshal(e.now, json.Deterministic(true)) // see record.text
-		if err := vfs.WriteFileAtomic(k.cfg.FS, k.cfg.Dir, flagsFile, text); err != nil {
-			k.cfg.Log.Warn("cannot note which settings the node was given", "error", err)
-		}
-	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.pending = edits{}
-	k.applyLocked()
-}
-
 // Difference is a setting in which this node's flag, or the cluster, differs from what is in effect.
 type Difference struct {
 	Name, Value string
@@ -337,7 +199,7 @@ type Difference struct {
 
 // Differences returns the settings of which an operator may expect another value.
 func (k *Keeper) Differences() (all []Difference) {
-	values, here := k.Values(), k.pendingEdits().commands
+	values, here := k.Values(), k.pendingEdits().early
 	for _, s := range values.Settings() {
 		flag, given := k.given[s.Name]
 		if _, onlyHere := here[s.Name]; onlyHere || given && flag != s.String() {

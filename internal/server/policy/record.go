@@ -11,10 +11,13 @@ import (
 // record is the value of keyspace.Policy, as JSON. Its settings need keyspace.LevelPolicy. Below that
 // level it has none, so each node goes by its flags.
 type record struct {
-	// FirstMode is the Redis mode until somebody names one. Clusters from before 0.13 lack it, and
-	// keep the mode that they had: some libraries choose the names of their keys by it.
+	// FirstMode is the Redis mode until somebody names one. Without it, a cluster is from before
+	// 0.13, and keeps the mode that it had: some libraries choose the names of their keys by it.
 	FirstMode string           `json:"first_redis_mode,omitempty"`
 	Settings  map[string]entry `json:"settings,omitempty"`
+	// Cluster is the id of the cluster in which a node has last started with these settings. So it is
+	// another id only for the first node of a restored cluster.
+	Cluster string `json:"cluster,omitempty"`
 }
 
 // entry is the last change of one setting.
@@ -26,8 +29,8 @@ type entry struct {
 	Flag *string `json:"flag,omitzero"`
 	// ByCommand says that CONFIG SET has made the change.
 	ByCommand bool `json:"by_command,omitzero"`
-	// Cluster is the id that the cluster had. A restore changes it.
-	Cluster string `json:"cluster"`
+	// Withdrawn says that a node has started without that flag since.
+	Withdrawn bool `json:"withdrawn,omitzero"`
 }
 
 // First returns the record with which a new cluster begins.
@@ -54,9 +57,11 @@ type flags map[string]string
 
 // edits is what a node wants to change.
 type edits struct {
-	now      flags
-	last     flags // of the node's last start; nil if it remembers none
-	commands flags // from CONFIG SET
+	now       flags
+	last      flags // of the node's last start; nil if it remembers none
+	early     flags // from CONFIG SET at this node, before the cluster could store settings
+	commands  flags // from CONFIG SET
+	firstMode string
 }
 
 // with returns the record after the edits of a node in the given cluster.
@@ -65,8 +70,8 @@ func (r record) with(e edits, cluster string) record {
 	maps.Copy(settings, r.Settings)
 	for name, value := range e.now {
 		old, stored := settings[name]
-		if !stored || e.replaces(name, old, cluster) {
-			settings[name] = entry{Value: &value, Flag: &value, Cluster: cluster}
+		if !stored || e.replaces(name, old, r.Cluster != cluster) {
+			settings[name] = entry{Value: &value, Flag: &value}
 		}
 	}
 	for name, value := range e.last {
@@ -74,29 +79,41 @@ func (r record) with(e edits, cluster string) record {
 		if _, stays := e.now[name]; stays || !is(old.Flag, value) {
 			continue
 		}
-		// The Redis mode has no default to which a cluster could safely return.
-		if old.Flag = nil; !old.ByCommand && name != RedisMode {
+		old.Withdrawn = true
+		if !old.ByCommand && name != RedisMode { // the mode has no default to which a cluster could safely return
 			old.Value = nil
 		}
 		settings[name] = old
 	}
-	for name, value := range e.commands {
-		settings[name] = entry{Value: &value, Flag: settings[name].Flag, ByCommand: true, Cluster: cluster}
+	command := func(name, value string) {
+		next := settings[name]
+		next.Value, next.ByCommand = &value, true
+		settings[name] = next
 	}
-	r.Settings = settings
+	for name, value := range e.early {
+		if !settings[name].ByCommand { // a stored command may be later
+			command(name, value)
+		}
+	}
+	for name, value := range e.commands {
+		command(name, value)
+	}
+	if len(settings) > 0 {
+		r.Settings, r.Cluster = settings, cluster
+	}
+	r.FirstMode = cmp.Or(e.firstMode, r.FirstMode)
 	return r
 }
 
 // replaces reports whether a flag is newer than the stored entry.
-func (e edits) replaces(name string, old entry, cluster string) bool {
-	if is(old.Flag, e.now[name]) {
-		return false
-	}
+func (e edits) replaces(name string, old entry, restored bool) bool {
+	known := is(old.Flag, e.now[name])
 	if e.last == nil { // a new node may have come from an outdated template, but a restore is deliberate
-		return old.Cluster != cluster
+		return restored && !known
 	}
 	last, had := e.last[name]
-	return !had || last != e.now[name]
+	edited := !had || last != e.now[name]
+	return edited && (!known || old.Withdrawn)
 }
 
 func is(text *string, want string) bool { return text != nil && *text == want }

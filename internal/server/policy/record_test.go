@@ -6,8 +6,8 @@ import (
 )
 
 // play changes one setting in steps, and returns what a node without flags then has. "a=1s" starts
-// node a with that flag, and "a=" without it. "set=1s" is CONFIG SET, "wipe=a" empties a directory,
-// and "restore=" makes a new cluster of a backup.
+// node a with that flag, and "a=" without it. "set=1s" is CONFIG SET, "early=1s" stores one from
+// before the level rose, "wipe=a" empties a directory, and "restore=" makes a new cluster of a backup.
 func play(t *testing.T, name, steps string) Values {
 	t.Helper()
 	stored, cluster, memory := First(), "first", map[string]flags{}
@@ -19,6 +19,8 @@ func play(t *testing.T, name, steps string) Values {
 		switch who, value, _ := strings.Cut(step, "="); who {
 		case "set":
 			r = r.with(edits{commands: flags{name: value}}, cluster)
+		case "early":
+			r = r.with(edits{early: flags{name: value}}, cluster)
 		case "wipe":
 			delete(memory, value)
 		case "restore":
@@ -59,6 +61,10 @@ func TestLastChangeWins(t *testing.T) {
 		{"a node from an old template changes nothing", "a=1s a=3s set=2s b=1s", "2s"},
 		{"its later edit counts", "a= set=2s b=1s b=3s", "3s"},
 		{"a restore keeps CONFIG SET", "a=1s set=2s restore= a=1s b=", "2s"},
+		{"also if one node had dropped its flag", "a=1s b=1s set=2s b= restore= a=1s", "2s"},
+		{"a node that joins a restored cluster changes nothing", "a= set=2s restore= a= b=1s", "2s"},
+		{"an early CONFIG SET beats a flag", "a=1s early=2s", "2s"},
+		{"but not a later CONFIG SET", "a= set=3s early=2s", "3s"},
 		{"a restore takes other flags", "a=1s set=2s restore= a=3s", "3s"},
 	} {
 		if got := play(t, "leader-wait", c.steps).LeaderWait.String(); got != c.want {
@@ -77,8 +83,8 @@ func TestRedisModeChangesOnlyWhenItIsNamed(t *testing.T) {
 
 // The text is that of release 0.13, with a setting and a value that only a later one could know.
 func TestStoredRecordOpens(t *testing.T) {
-	const text = `{"first_redis_mode":"sentinel","settings":{"later":{"value":"x","cluster":"c"},"leader-wait":{"value":"forever","flag":"1s","by_command":true,"cluster":"c"},` +
-		`"script-time":{"cluster":"c"},"voters":{"value":"101","cluster":"c"}}}`
+	const text = `{"first_redis_mode":"sentinel","settings":{"later":{"value":"x"},"leader-wait":{"value":"forever","flag":"1s","by_command":true},` +
+		`"script-time":{"flag":"1s","withdrawn":true},"voters":{"value":"101"}},"cluster":"c"}`
 	r, err := parseRecord([]byte(text))
 	if err != nil || string(r.text()) != text {
 		t.Fatalf("%s, %v", r.text(), err)

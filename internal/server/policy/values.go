@@ -5,8 +5,8 @@
 //	err := keeper.Set(ctx, map[string]string{"leader-wait": "20s"})
 //
 // The last change wins, whether CONFIG SET has made it or a node that starts with an edited flag.
-// values.go lists the settings, record.go has the format and decides who wins, and keeper.go does the
-// work on one node.
+// values.go lists the settings, and record.go has the format and decides who wins. On one node,
+// keeper.go follows the stored settings, and store.go changes them.
 package policy
 
 import (

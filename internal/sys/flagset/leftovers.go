@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -29,12 +30,8 @@ func checkLeftovers(flags *pflag.FlagSet) error {
 		if !f.Changed {
 			return
 		}
-		values := []string{f.Value.String()}
-		if f.Value.Type() == ListKind {
-			values = strings.Split(values[0], ",")
-		}
-		for _, value := range values {
-			if leftover.MatchString(value) && leftover.MatchString(missingPart(value)) {
+		for _, value := range Leftovers(f.Value) {
+			if leftover.MatchString(missingPart(value)) {
 				found = append(found, fmt.Sprintf("--%s: %.300q looks like the leftover of a template", f.Name, value))
 			}
 		}
@@ -44,6 +41,15 @@ func checkLeftovers(flags *pflag.FlagSet) error {
 	}
 	return Usagef("%s. Write the value itself, and separate several values by commas, without brackets. "+
 		"If the text is meant, create the path first, or escape the pattern with backslashes.", strings.Join(found, "; "))
+}
+
+// Leftovers returns the value, or the elements of a list, that look like a part of a template.
+func Leftovers(v pflag.Value) []string {
+	values := []string{v.String()}
+	if v.Type() == ListKind {
+		values = strings.Split(values[0], ",")
+	}
+	return slices.DeleteFunc(values, func(value string) bool { return !leftover.MatchString(value) })
 }
 
 // missingPart returns the end of a path that does not exist. What exists may have any name: it may
