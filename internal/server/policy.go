@@ -14,7 +14,7 @@ import (
 func (s *Server) openPolicy(exec func(context.Context, []command.Call) []command.Reply) {
 	s.policy = policy.New(policy.Config{
 		Own: s.cfg.Policy, Defaults: DefaultPolicy(), Given: s.cfg.Sources.Given,
-		Node: s.node.Load(), FS: s.cfg.Host.Disk(), Dir: s.cfg.DataDir, Exec: exec, Apply: s.applyPolicy, Log: s.log, Audit: s.audit,
+		Node: s.node.Load(), FS: s.cfg.Host.Disk(), Dir: s.cfg.DataDir, Exec: exec, Ready: s.ready, Apply: s.applyPolicy, Log: s.log, Audit: s.audit,
 		Tell: func(ctx context.Context, message []byte) { s.askOthers(ctx, transport.KindPolicy, message) },
 	})
 }

@@ -224,6 +224,24 @@ func TestEditCountsAtANodeThatHasNeverReachedItsCluster(t *testing.T) {
 	})
 }
 
+func TestNodeWithAFullDiskFollowsAChangeThatItWasNotToldOf(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, nil, func(r *rack) {
+		leader, full := r.leader(), r.roles()[1]
+		full.disk.SetLimit(1)
+		r.await("the follower gets no entries", func() bool {
+			r.set("filler", strings.Repeat("f", 30_000))
+			return !full.ready()
+		})
+		heal := r.net.Cut(leader.ip, full.ip)
+		leader.dial().send("CONFIG SET redis-mode cluster").gets("+OK")
+		r.net.Reset(leader.ip, full.ip)
+		heal()
+		time.Sleep(20 * time.Second)
+		full.dial().send("CLUSTER KEYSLOT a").gets(":15495")
+	})
+}
+
 func TestNewNodeNeedsNoFlagsToServeAsTheOthersDo(t *testing.T) {
 	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {

@@ -31,6 +31,8 @@ type Config struct {
 	Exec func(ctx context.Context, calls []command.Call) []command.Reply
 	// Tell passes a message to Keeper.Hear of the other nodes, and waits a short time for them.
 	Tell func(ctx context.Context, message []byte)
+	// Ready is the check behind /readyz, which fails while the node lags.
+	Ready func(ctx context.Context) error
 	// Apply puts the settings into effect. Its calls do not overlap.
 	Apply      func(Values)
 	Log, Audit *slog.Logger
@@ -172,7 +174,7 @@ func (k *Keeper) Run(ctx context.Context) {
 	}
 	for {
 		k.Refresh()
-		if node.Ready() != nil && !node.Removed() { // a node that lags still serves through the leader
+		if k.cfg.Ready(ctx) != nil && !node.Removed() { // a node that lags still serves through the leader
 			k.learn(ctx)
 		}
 		if err := k.storePending(ctx); err != nil {
