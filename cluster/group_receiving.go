@@ -59,7 +59,8 @@ func (g *Group) admitSnapshot(req *raft.InstallSnapshotRequest) error {
 	return nil
 }
 
-// lacksRoom reports whether err is that of a full disk, on which a snapshot does not fit now either.
+// lacksRoom reports whether err is that of a full disk, on which a snapshot does not fit now
+// either.
 func (g *Group) lacksRoom(err error, snapshotBytes int64) bool {
 	if !native.IsNoSpace(err) {
 		return false

@@ -31,9 +31,9 @@ func (g *Group) replaceAfter() time.Duration {
 	return g.cfg.Timing.Replace
 }
 
-// putLevel writes a feature level. The first entry of a new cluster also gets Config.FirstPolicy, so
-// no client sees the cluster without it. A cluster that is held at the floor is as that release would
-// have made it. A failure is the operation's outcome.
+// putLevel writes a feature level. The first entry of a new cluster also gets Config.FirstPolicy,
+// so no client sees the cluster without it. A cluster that is held at the floor is as that release
+// would have made it. A failure is the operation's outcome.
 func (g *Group) putLevel(tx *Tx, level int) {
 	_ = tx.Put(keyspace.Level, keyspace.FormatLevel(level), 0)
 	own := g.identity.Get().Upgrade

@@ -120,8 +120,8 @@ func TestLengthOfAFieldDoesNotCostItsValue(t *testing.T) {
 	}
 }
 
-// An estimate from a few leaves, as that of MEMORY USAGE, misses an element that is much longer than
-// the others.
+// An estimate from a few leaves, as that of MEMORY USAGE, misses an element that is much longer
+// than the others.
 func TestRangeWithSizesCountsEveryNodeAndReadsNoLeaf(t *testing.T) {
 	const long, short = 1 << 20, 3000
 	for _, add := range []string{"HSET k f%d %s", "RPUSH k %d %s", "SADD k %d %s", "ZADD k %d %s", "XADD k %d-1 f %s"} {

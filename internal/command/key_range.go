@@ -90,8 +90,8 @@ type pageEntry struct {
 
 // runRange returns the page's revision, whether more keys follow, and key, value and revision of
 // each key. With SEPARATOR, keys that have the separator after the prefix are cut off behind it.
-// They appear as one folder, which has no value, and revision 0. Revisions are -1 as in GETREV.
-// A collection has no value either. With SIZES, each key has its bytes on disk in place of its value.
+// They appear as one folder, which has no value, and revision 0. Revisions are -1 as in GETREV. A
+// collection has no value either. With SIZES, each key has its bytes on disk in place of its value.
 func runRange(tx Tx, args [][]byte) Reply {
 	p, exhausted := parseRange(args)
 	var revision uint64
@@ -228,7 +228,8 @@ func (p *page) readValues(tx Tx, records [][]byte) error {
 	return nil
 }
 
-// diskBytes returns the space of a record in its segment and in the hint file, which has the key again.
+// diskBytes returns the space of a record in its segment and in the hint file, which has the key
+// again.
 func diskBytes(keyLen, valueLen int) int64 {
 	const headerBytes = 40 // of both, without an expiry time
 	return int64(2*keyLen + valueLen + headerBytes)

@@ -16,8 +16,8 @@ type Policy struct {
 	// IdleTimeout is the time after which the Redis port closes an idle client; 0 closes none.
 	// SetPolicy rounds it up to the whole seconds that Redis takes.
 	IdleTimeout time.Duration
-	// NoCluster makes the Redis port answer as a Redis without cluster support does. SingleRedis also
-	// hides the Sentinels and the replicas.
+	// NoCluster makes the Redis port answer as a Redis without cluster support does. SingleRedis
+	// also hides the Sentinels and the replicas.
 	NoCluster, SingleRedis bool
 	// These are slowlog-log-slower-than, slowlog-max-len and tracking-table-max-keys of Redis.
 	SlowerThanMicros, SlowLogLen, TrackedKeys int64

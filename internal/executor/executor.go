@@ -87,8 +87,8 @@ type Config struct {
 	ReplyBytes int
 	// Memory limits what commands take together; optional.
 	Memory *headroom.Budget
-	// OwnBudget returns leader-wait, for the wait.Budget that Exec gives the node's own commands. Nil
-	// means 0.
+	// OwnBudget returns leader-wait, for the wait.Budget that Exec gives the node's own commands.
+	// Nil means 0.
 	OwnBudget func() time.Duration
 	// Load is the cluster.Group; optional.
 	Load Load

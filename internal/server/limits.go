@@ -34,8 +34,8 @@ func DefaultClientMemory() int64 {
 	return clients
 }
 
-// DefaultPolicy returns the defaults of the settings that the cluster stores. A script gets an eighth
-// of the memory that this process may use, up to 1 GiB.
+// DefaultPolicy returns the defaults of the settings that the cluster stores. A script gets an
+// eighth of the memory that this process may use, up to 1 GiB.
 func DefaultPolicy() policy.Values {
 	_, script := budgets(memoryLimit("/"))
 	return policy.Defaults(int(script))

@@ -1,8 +1,8 @@
 package server
 
-// This file finds out why other nodes cannot reach this one: before the start from the settings, and
-// afterwards from the absence of their requests. The log, --check, /readyz, init and doctor show the
-// result.
+// This file finds out why other nodes cannot reach this one: before the start from the settings,
+// and afterwards from the absence of their requests. The log, --check, /readyz, init and doctor
+// show the result.
 
 import (
 	"cmp"

@@ -129,8 +129,8 @@ func filesOf(t *testing.T, dir string) map[string]string {
 	return files
 }
 
-// TestUpgradeIsRolledBackWithoutPreparation: nobody sets a flag for it. Release 0.12 opens the data of
-// all nodes, and a backup that the new version has made.
+// TestUpgradeIsRolledBackWithoutPreparation: nobody sets a flag for it. Release 0.12 opens the data
+// of all nodes, and a backup that the new version has made.
 func TestUpgradeIsRolledBackWithoutPreparation(t *testing.T) {
 	t.Parallel()
 	old, c := harness.Release(t, "0.12"), harness.NewCluster(t, 3)

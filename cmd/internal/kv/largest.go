@@ -76,7 +76,8 @@ type described struct {
 	length int64  // of a collection
 }
 
-// describe adds the present types and lengths. A key that was deleted meanwhile has the type "none".
+// describe adds the present types and lengths. A key that was deleted meanwhile has the type
+// "none".
 func describe(ctx context.Context, sdk *client.Client, largest []sized) ([]described, error) {
 	var batch client.Batch
 	var keys []snapshot.Key

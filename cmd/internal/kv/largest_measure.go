@@ -65,8 +65,8 @@ func readSizes(ctx context.Context, sdk *client.Client, prefix, after string) (s
 	return page, nil
 }
 
-// readSlowSizes tries a page again with more time, if the cluster answers other requests. A collection
-// of gigabytes takes seconds, and longer if its inner nodes are not cached.
+// readSlowSizes tries a page again with more time, if the cluster answers other requests. A
+// collection of gigabytes takes seconds, and longer if its inner nodes are not cached.
 func readSlowSizes(ctx context.Context, sdk *client.Client, options client.Options, prefix, after string) (sizePage, error) {
 	if _, err := sdk.Range(ctx, prefix, client.RangeOptions{Count: 1, NoValues: true}); err != nil {
 		return sizePage{}, err

@@ -11,7 +11,8 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 )
 
-// crowded returns a report with full lists and large figures. Every text of a user is the given one.
+// crowded returns a report with full lists and large figures. Every text of a user is the given
+// one.
 func crowded(nodes int, nameFormat, text string) *report {
 	r := &report{Time: time.Unix(1e9, 0), ClusterID: "0123456789abcdef", Summary: "can lose 1 node", PerSecond: new(1234567.0)}
 	for i := range nodes {

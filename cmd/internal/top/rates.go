@@ -27,7 +27,8 @@ func (l load) meanMicros() *float64 {
 
 func rounded(x float64) float64 { return math.Round(x*100) / 100 }
 
-// seconds returns the time between a node's last two answers, or 0 unless they are from one process.
+// seconds returns the time between a node's last two answers, or 0 unless they are from one
+// process.
 func (l *link) seconds() float64 {
 	if l.before == nil || l.before.Node != l.last.Node || l.before.Started != l.last.Started {
 		return 0

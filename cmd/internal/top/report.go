@@ -16,8 +16,8 @@ import (
 	"github.com/raftcask/raftcask/cluster"
 )
 
-// report is one screen, or one line of JSON. Tools read the JSON names. A figure that is not known is
-// nil.
+// report is one screen, or one line of JSON. Tools read the JSON names. A figure that is not known
+// is nil.
 type report struct {
 	Time      time.Time       `json:"time"`
 	ClusterID string          `json:"cluster_id"`
@@ -127,7 +127,8 @@ func (w *watcher) report(now time.Time) *report {
 	return r
 }
 
-// members returns one status for each name. A node that heals is a member under two ids for a while.
+// members returns one status for each name. A node that heals is a member under two ids for a
+// while.
 func (w *watcher) members() []cluster.Status {
 	members := slices.Clone(w.cluster.Members)
 	slices.SortStableFunc(members, func(a, b cluster.Status) int {

@@ -15,10 +15,12 @@ import (
 )
 
 const (
-	// These switch to the alternate screen, hide the cursor and stop long lines from wrapping; and back.
+	// These switch to the alternate screen, hide the cursor and stop long lines from wrapping; and
+	// back.
 	enterScreen = "\x1b[?1049h\x1b[?25l\x1b[?7l"
 	leaveScreen = "\x1b[?7h\x1b[?25h\x1b[?1049l"
-	// A line is erased before it is written, because erasing after the last column takes a character.
+	// A line is erased before it is written, because erasing after the last column takes a
+	// character.
 	home, eraseLine = "\x1b[H", "\x1b[2K"
 
 	ctrlC, ctrlD, ctrlZ, ctrlBackslash = 0x03, 0x04, 0x1a, 0x1c

@@ -1,7 +1,7 @@
 package top
 
-// This file fits text into columns, and writes figures in few of them. All text from a node must pass
-// through safe.
+// This file fits text into columns, and writes figures in few of them. All text from a node must
+// pass through safe.
 
 import (
 	"fmt"

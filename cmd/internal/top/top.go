@@ -7,8 +7,9 @@
 //	}
 //
 // Each node is asked for its own counters, and a rate is the difference between two of its answers.
-// The list of members, their lag and their resources come from RAFTCASK OVERVIEW of one node, usually
-// the leader. So a node that cannot be reached from here, as behind a tunnel, still has a row.
+// The list of members, their lag and their resources come from RAFTCASK OVERVIEW of one node,
+// usually the leader. So a node that cannot be reached from here, as behind a tunnel, still has a
+// row.
 //
 // Files: sample.go asks one node, watcher.go asks all of them, report.go and rates.go turn their
 // answers into a report, layout.go and text.go turn that into lines, and screen.go shows those in a

@@ -105,8 +105,8 @@ func (w *watcher) reports(ctx context.Context, interval time.Duration) iter.Seq[
 	}
 }
 
-// round asks each node that owes no answer. It does not wait for one that was late before, so that a
-// frozen node delays only one report.
+// round asks each node that owes no answer. It does not wait for one that was late before, so that
+// a frozen node delays only one report.
 func (w *watcher) round(ctx context.Context) {
 	var awaited []*link
 	for addr := range w.followMembers() {
@@ -132,8 +132,8 @@ func (w *watcher) round(ctx context.Context) {
 }
 
 // followMembers returns the addresses to ask, and makes the links fit them. These are the addresses
-// of the members, and those of the user, which may be the only way in. A node that answers at its own
-// address is not asked at another one.
+// of the members, and those of the user, which may be the only way in. A node that answers at its
+// own address is not asked at another one.
 func (w *watcher) followMembers() (wanted map[string]bool) {
 	wanted = map[string]bool{}
 	direct := map[string]bool{}

@@ -140,8 +140,8 @@ type Server struct {
 	closed bool               // guarded by mu
 }
 
-// SetLimits limits the bytes of a request, and the operations of a transaction. Call it before Serve,
-// and again after each change.
+// SetLimits limits the bytes of a request, and the operations of a transaction. Call it before
+// Serve, and again after each change.
 func (s *Server) SetLimits(requestBytes, txnOps int) {
 	s.requestBytes.Store(int64(min(requestBytes, s.cfg.MostRequestBytes)))
 	s.txnOps.Store(int64(txnOps))

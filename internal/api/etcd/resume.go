@@ -18,8 +18,8 @@ import (
 
 func (w *watch) name() mvcc.QuietName { return mvcc.NameWatch(w.Span, w.noPut, w.noDelete) }
 
-// untilNote returns the time until noteQuiet is due. It is at most a minute, because etcd-history can
-// change meanwhile.
+// untilNote returns the time until noteQuiet is due. It is at most a minute, because etcd-history
+// can change meanwhile.
 func (s *stream) untilNote(last time.Time) time.Duration {
 	interval := s.server.cfg.History.QuietInterval()
 	if interval == 0 {

@@ -34,8 +34,8 @@ func (c *session) countCommands(n int) {
 	c.srv.commands.Add(uint64(n))
 }
 
-// describeCounts returns the line of CLIENT LIST COUNTS. The usual line cannot have tot-cmds, because
-// some clients refuse a field that Redis 7.4 lacks.
+// describeCounts returns the line of CLIENT LIST COUNTS. The usual line cannot have tot-cmds,
+// because some clients refuse a field that Redis 7.4 lacks.
 func (c *session) describeCounts(_ time.Time, nameBytes int) string {
 	info := c.profile.get()
 	return fmt.Sprintf("id=%d addr=%s name=%.*s user=%.*s cmd=%s tot-cmds=%d\n",

@@ -1,7 +1,7 @@
 package resp
 
-// This file passes CLIENT LIST, KILL and UNBLOCK on to the other nodes: always with
-// the Redis mode single, and otherwise for an id that no client of this node has, and to kill a user's
+// This file passes CLIENT LIST, KILL and UNBLOCK on to the other nodes: always with the Redis mode
+// single, and otherwise for an id that no client of this node has, and to kill a user's
 // connections.
 
 import (

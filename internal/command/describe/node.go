@@ -20,8 +20,8 @@ type Param struct {
 	Set func(value string) (apply func(), bad string)
 }
 
-// Config answers CONFIG. GET shows the params that match one of the patterns. SET changes all that it
-// names, or none.
+// Config answers CONFIG. GET shows the params that match one of the patterns. SET changes all that
+// it names, or none.
 func Config(args [][]byte, params []Param, resetStats func()) command.Reply {
 	switch {
 	case command.IsWord(args[1], "GET"):

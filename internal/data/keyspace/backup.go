@@ -7,8 +7,8 @@ import (
 
 // Backup is the value of the key LastBackup.
 type Backup struct {
-	// ClusterID is that of the cluster which was backed up. A restored or recovered cluster inherits
-	// the record, but has another id.
+	// ClusterID is that of the cluster which was backed up. A restored or recovered cluster
+	// inherits the record, but has another id.
 	ClusterID string    `json:"cluster_id"`
 	Node      string    `json:"node"` // the name of the node that served the backup
 	Ended     time.Time `json:"ended"`

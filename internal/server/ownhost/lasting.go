@@ -41,8 +41,8 @@ func (f Facts) standIn(a machine.Address) machine.Address {
 }
 
 // named returns this machine's addresses of IPv6 that --join names, if that leads over IPv6. They
-// beat the source of a route: Linux prefers the address that was added last, which may be a floating
-// one, as of keepalived or kube-vip. In IPv4 it prefers the first.
+// beat the source of a route: Linux prefers the address that was added last, which may be a
+// floating one, as of keepalived or kube-vip. In IPv4 it prefers the first.
 //
 // --join may name the floating address too, so the source of a route to another node comes last.
 func (f Facts) named() []machine.Address {

@@ -39,14 +39,15 @@ type Config struct {
 }
 
 const (
-	// flagsFile is in the data directory. It has the flags of the last start, as a JSON object. After
-	// an edit, it changes only when the cluster has stored that.
+	// flagsFile is in the data directory. It has the flags of the last start, as a JSON object.
+	// After an edit, it changes only when the cluster has stored that.
 	flagsFile = "last-flags.json"
 	// lookEvery is how late a node learns of a change that it was not told of.
 	lookEvery = time.Second
 	// learnPause replaces lookEvery until a node that has started has heard from a leader.
 	learnPause = 30 * time.Millisecond
-	// changeTries limits the attempts at a change. One fails if somebody else makes a change meanwhile.
+	// changeTries limits the attempts at a change. One fails if somebody else makes a change
+	// meanwhile.
 	changeTries = 10
 )
 
@@ -192,7 +193,8 @@ func (k *Keeper) hasLearned(ctx context.Context) bool {
 	return ok
 }
 
-// Difference is a setting in which this node's flag, or the cluster, differs from what is in effect.
+// Difference is a setting in which this node's flag, or the cluster, differs from what is in
+// effect.
 type Difference struct {
 	Name, Value string
 	Flag        string // the value of the flag, which has no effect; unless OnlyHere

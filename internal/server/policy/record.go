@@ -8,15 +8,15 @@ import (
 	"maps"
 )
 
-// record is the value of keyspace.Policy, as JSON. Its settings need keyspace.LevelPolicy. Below that
-// level it has none, so each node goes by its flags.
+// record is the value of keyspace.Policy, as JSON. Its settings need keyspace.LevelPolicy. Below
+// that level it has none, so each node goes by its flags.
 type record struct {
 	// FirstMode is the Redis mode until somebody names one. Without it, a cluster is from before
 	// 0.13, and keeps the mode that it had: some libraries choose the names of their keys by it.
 	FirstMode string           `json:"first_redis_mode,omitempty"`
 	Settings  map[string]entry `json:"settings,omitempty"`
-	// Cluster is the id of the cluster in which a node has last started with these settings. So it is
-	// another id only for the first node of a restored cluster.
+	// Cluster is the id of the cluster in which a node has last started with these settings. So it
+	// is another id only for the first node of a restored cluster.
 	Cluster string `json:"cluster,omitempty"`
 }
 
@@ -24,8 +24,9 @@ type record struct {
 type entry struct {
 	// Value is nil if the change has removed the flag. The default then holds.
 	Value *string `json:"value,omitzero"`
-	// Flag is the last value that a flag has brought. One edit reaches several nodes, and each meets it
-	// at its own next start. Only the first one stores it, so the others cannot undo a later change.
+	// Flag is the last value that a flag has brought. One edit reaches several nodes, and each
+	// meets it at its own next start. Only the first one stores it, so the others cannot undo a
+	// later change.
 	Flag *string `json:"flag,omitzero"`
 	// ByCommand says that CONFIG SET has made the change.
 	ByCommand bool `json:"by_command,omitzero"`
@@ -118,8 +119,8 @@ func (e edits) replaces(name string, old entry, restored bool) bool {
 
 func is(text *string, want string) bool { return text != nil && *text == want }
 
-// values returns the settings in effect at a node. Those that the record lacks, or that this version
-// cannot read, stay as they are in own.
+// values returns the settings in effect at a node. Those that the record lacks, or that this
+// version cannot read, stay as they are in own.
 func (r record) values(own, defaults Values) (Values, error) {
 	var errs []error
 	for _, s := range own.Settings() {

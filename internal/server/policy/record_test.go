@@ -7,7 +7,8 @@ import (
 
 // play changes one setting in steps, and returns what a node without flags then has. "a=1s" starts
 // node a with that flag, and "a=" without it. "set=1s" is CONFIG SET, "early=1s" stores one from
-// before the level rose, "wipe=a" empties a directory, and "restore=" makes a new cluster of a backup.
+// before the level rose, "wipe=a" empties a directory, and "restore=" makes a new cluster of a
+// backup.
 func play(t *testing.T, name, steps string) Values {
 	t.Helper()
 	stored, cluster, memory := First(), "first", map[string]flags{}

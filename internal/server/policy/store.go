@@ -30,8 +30,8 @@ func (k *Keeper) storePending(ctx context.Context) error {
 	return nil
 }
 
-// keepMode stores the flag of the Redis mode although the cluster cannot store settings yet, so that
-// the mode outlasts its flag, and is in backups. Release 0.12 overlooks the key.
+// keepMode stores the flag of the Redis mode although the cluster cannot store settings yet, so
+// that the mode outlasts its flag, and is in backups. Release 0.12 overlooks the key.
 func (k *Keeper) keepMode(ctx context.Context) error {
 	k.mu.Lock()
 	stored := k.record.FirstMode

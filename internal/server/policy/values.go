@@ -1,4 +1,5 @@
-// Package policy has the settings that hold for a whole cluster, which stores them in one hidden key.
+// Package policy has the settings that hold for a whole cluster, which stores them in one hidden
+// key.
 //
 //	keeper := policy.New(cfg)     // calls cfg.Apply now, and after each change
 //	go keeper.Run(ctx)            // stores this node's edited flags, and follows the stored settings
@@ -62,8 +63,8 @@ const (
 )
 
 const (
-	// maxScriptTime is well within the life of a receipt, so that a client or a node that has lost the
-	// answer can still learn the outcome.
+	// maxScriptTime is well within the life of a receipt, so that a client or a node that has lost
+	// the answer can still learn the outcome.
 	maxScriptTime        = 10 * time.Minute
 	maxSentinelNameBytes = 255
 	// MaxEtcdRequestBytes is the largest value of etcd-max-request-bytes.
