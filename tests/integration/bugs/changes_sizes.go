@@ -75,7 +75,7 @@ var sizeChanges = []change{
 		{"bitcask/engine/store.go", `vfs.MakeDir(s.fs, dir)`, `s.fs.MkdirAll(dir)`},
 	}},
 	// A backup does not notice that the cluster takes writes.
-	{"backup-never-yields", "cmd/internal/backup TestBackupYieldsOnlyWhileClientsWrite", `rests for 0s`, edits{
-		{"cmd/internal/backup/yield.go", `index != y.index`, `false`},
+	{"backup-never-yields", "cmd/internal/cli TestLongCommandYieldsOnlyWhileClientsWrite", `rests for 0s`, edits{
+		{"cmd/internal/cli/yield.go", `index != y.index`, `false`},
 	}},
 }
