@@ -46,9 +46,6 @@ const (
 	lookEvery = time.Second
 	// learnPause replaces lookEvery until a node that has started has heard from a leader.
 	learnPause = 30 * time.Millisecond
-	// changeTries limits the attempts at a change. One fails if somebody else makes a change
-	// meanwhile.
-	changeTries = 10
 )
 
 // Keeper keeps a node's settings those of its cluster.
@@ -149,7 +146,6 @@ func (k *Keeper) Hear(message []byte) error {
 
 var (
 	getRevSpec, _ = command.Find([]byte("getrev"))
-	setSpec, _    = command.Find([]byte("set"))
 	readCall      = command.Call{Spec: getRevSpec, Args: [][]byte{[]byte("getrev"), keyspace.Policy}}
 )
 

@@ -40,7 +40,7 @@ func (k *Keeper) keepMode(ctx context.Context) error {
 	if !given || mode == stored {
 		return nil
 	}
-	_, _, err := k.tryStore(ctx, edits{firstMode: mode}, nil)
+	_, err := k.write(ctx, edits{firstMode: mode}, nil)
 	return err
 }
 
@@ -76,55 +76,38 @@ func (k *Keeper) SetHere(values map[string]string) {
 
 // store changes the record, and tells the other nodes. The caller must hold k.storing.
 func (k *Keeper) store(ctx context.Context, e edits, also []command.Call) error {
-	for range changeTries {
-		wrote, lost, err := k.tryStore(ctx, e, also)
-		if err != nil {
-			return err
-		}
-		if lost {
-			continue
-		}
-		message, learned := k.learn(ctx) // if it fails, Run catches up
-		k.done(e)
-		if wrote && learned {
-			k.cfg.Tell(ctx, message)
-		}
-		return nil
+	wrote, err := k.write(ctx, e, also)
+	if err != nil {
+		return err
 	}
-	return errors.New("TRYAGAIN not applied: others change the settings at the same time")
+	message, learned := k.learn(ctx) // if it fails, Run catches up
+	k.done(e)
+	if wrote && learned {
+		k.cfg.Tell(ctx, message)
+	}
+	return nil
 }
 
-// tryStore reports lost if somebody else has changed the record in between.
-func (k *Keeper) tryStore(ctx context.Context, e edits, also []command.Call) (wrote, lost bool, err error) {
-	keys := [][]byte{keyspace.Policy}
-	replies := k.cfg.Exec(ctx, []command.Call{command.WatchCall(keys), readCall})
-	watched, ok := command.ParseWatched(keys, &replies[0])
-	if !ok {
-		return false, false, errors.New(replies[0].Text())
-	}
-	if replies[1].IsErr() {
-		return false, false, errors.New(replies[1].Text())
-	}
-	before, err := parseRecord(replies[1].Elems()[0].Bytes())
-	if err != nil {
-		return false, false, errors.New("ERR the stored settings cannot be read: " + err.Error())
-	}
-	after := before.with(e, k.cfg.Node.ClusterID())
-	if bytes.Equal(after.text(), before.text()) && len(also) == 0 {
-		return false, false, nil
-	}
-	writes := append([]command.Call{SetCall(keyspace.Policy, after.text())}, also...)
-	reply := k.cfg.Exec(ctx, []command.Call{command.TransactionCall(watched, writes)})[0]
-	if reply.Kind() == command.KindNilArray {
-		return false, true, nil
-	}
-	for _, r := range append([]command.Reply{reply}, reply.Elems()...) {
-		if r.IsErr() {
-			return false, false, errors.New(r.Text())
+// write changes the record, unless it has the edits already.
+func (k *Keeper) write(ctx context.Context, e edits, also []command.Call) (wrote bool, err error) {
+	var before, after record
+	err = command.UpdateKey(ctx, k.cfg.Exec, keyspace.Policy, "the settings", func(text []byte, _ bool) (_ []command.Call, err error) {
+		before, err = parseRecord(text)
+		if err != nil {
+			return nil, errors.New("ERR the stored settings cannot be read: " + err.Error())
 		}
+		after = before.with(e, k.cfg.Node.ClusterID())
+		wrote = len(also) > 0 || !bytes.Equal(after.text(), before.text())
+		if !wrote {
+			return nil, nil
+		}
+		return append([]command.Call{command.SetCall(keyspace.Policy, after.text())}, also...), nil
+	})
+	if err != nil {
+		return false, err
 	}
 	k.audit(before, after)
-	return true, false, nil
+	return wrote, nil
 }
 
 func (k *Keeper) audit(before, after record) {
@@ -149,11 +132,6 @@ func (k *Keeper) done(e edits) {
 	defer k.mu.Unlock()
 	k.pending = edits{}
 	k.applyLocked()
-}
-
-// SetCall returns the call that stores a hidden key.
-func SetCall(key, value []byte) command.Call {
-	return command.Call{Spec: setSpec, Args: [][]byte{[]byte("set"), key, value}}
 }
 
 // rememberFirstStart lets the next start see an edit, however soon it comes. A first start has no
