@@ -99,8 +99,6 @@ func takeSample(ctx context.Context, conn *client.Conn) (*sample, error) {
 		switch {
 		case isForbidden(err):
 			s.lacks[r.part] = "needs the right +" + r.name
-		case isRefusal && r.part == partClients && strings.HasPrefix(refused.Text, "ERR syntax"):
-			s.lacks[r.part] = "needs an upgrade of " + s.Node
 		case isRefusal:
 			s.lacks[r.part] = fmt.Sprintf("%s refuses %s: %s", s.Node, strings.Join(r.line, " "), refused.Text)
 		case err != nil:
