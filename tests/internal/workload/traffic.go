@@ -27,6 +27,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -128,7 +129,10 @@ type Traffic struct {
 }
 
 // counts has the numbers of operations of one kind, by outcome.
-type counts struct{ done, unknown, refused atomic.Uint64 }
+type counts struct {
+	done, unknown, refused atomic.Uint64
+	written                atomic.Uint64 // the writes among the done ones
+}
 
 // Counts has the numbers of operations by outcome. A read without an answer counts as refused.
 type Counts struct{ Done, Unknown, Refused uint64 }
@@ -274,6 +278,9 @@ func (f *Traffic) operate(timeout time.Duration, id int, n *counts, group string
 		switch a.outcome {
 		case harness.Acknowledged:
 			n.done.Add(1)
+			if !readsOnly(commands[i]) {
+				n.written.Add(1)
+			}
 			f.history.add(group, id, in, a.reply)
 			continue
 		case harness.NotApplied:
@@ -313,10 +320,16 @@ func (f *Traffic) Total() (sum uint64) {
 }
 
 // AwaitEach compares the number of operations of each kind with an earlier number. It waits until
-// each number has grown by the given amount.
+// each number has grown by the given amount, and until a SET of a register is acknowledged: a
+// cluster that stores nothing still answers reads and deletions.
 func (f *Traffic) AwaitEach(since map[string]uint64, more uint64, within time.Duration) {
 	f.t.Helper()
+	sets := &f.counts[kinds[0].name].written
+	before := sets.Load()
 	harness.Eventually(f.t, within, "operations of every kind go on", func() error {
+		if sets.Load() == before {
+			return errors.New("no SET was acknowledged")
+		}
 		for name, n := range f.Done() {
 			if n < since[name]+more {
 				return fmt.Errorf("%q: %d done, want %d", name, n, since[name]+more)
