@@ -19,6 +19,8 @@ type Policy struct {
 	// NoCluster makes the Redis port answer as a Redis without cluster support does. SingleRedis
 	// also hides the Sentinels and the replicas.
 	NoCluster, SingleRedis bool
+	// ModeUnknown says that the node has not learned these two from its cluster yet.
+	ModeUnknown bool
 	// These are slowlog-log-slower-than, slowlog-max-len and tracking-table-max-keys of Redis.
 	SlowerThanMicros, SlowLogLen, TrackedKeys int64
 }

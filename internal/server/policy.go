@@ -22,7 +22,8 @@ func (s *Server) openPolicy(exec func(context.Context, []command.Call) []command
 func (s *Server) applyPolicy(v policy.Values) {
 	s.node.Load().Group().SetPolicy(v.Voters, v.ReplaceAfter)
 	s.dispatcher.SetPolicy(dispatch.Policy{
-		LeaderWait: v.LeaderWait, IdleTimeout: v.IdleTimeout, NoCluster: v.RedisMode != policy.Cluster, SingleRedis: v.RedisMode == policy.Single,
+		LeaderWait: v.LeaderWait, IdleTimeout: v.IdleTimeout,
+		NoCluster: v.RedisMode != policy.Cluster, SingleRedis: v.RedisMode == policy.Single, ModeUnknown: v.RedisMode == "",
 		SlowerThanMicros: v.SlowerThanMicros, SlowLogLen: v.SlowLogLen, TrackedKeys: v.TrackedKeys,
 	})
 	s.scripts.SetBudget(v.ScriptTime, v.ScriptBytes)

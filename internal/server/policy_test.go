@@ -255,6 +255,31 @@ func TestNewNodeNeedsNoFlagsToServeAsTheOthersDo(t *testing.T) {
 	})
 }
 
+// Libraries ask once, and some then choose the names of their keys by the answer.
+func TestNewNodeTellsNoWrongRedisModeBeforeItHasJoined(t *testing.T) {
+	t.Parallel()
+	withRack(t, 3, nil, func(r *rack) {
+		m := r.roles()[1]
+		r.kill(m)
+		r.leader().dial().send("CONFIG SET redis-mode cluster replace-after 1s").gets("+OK")
+		others := slices.DeleteFunc(slices.Clone(r.machines), func(other *rackMachine) bool { return other == m })
+		r.kill(others...)
+		m.disk = simdisk.NewMem()
+		m.start()
+
+		m.dial().send("INFO server").gets("# Server")
+		m.dial().send("CLUSTER SLOTS").gets("-CLUSTERDOWN not applied")
+		if got := m.dial().send("INFO").next(); strings.Contains(got, "cluster_enabled") || !strings.Contains(got, "raft_role") {
+			r.t.Errorf("a node without a cluster answers INFO with %s", got)
+		}
+
+		info, slot := m.dial().send("INFO cluster"), m.dial().send("CLUSTER KEYSLOT a")
+		r.start(others...)
+		info.gets("# Cluster\r\ncluster_enabled:1")
+		slot.gets(":15495")
+	})
+}
+
 func TestUpgradedClusterGoesByFlagsUntilItsLevelRises(t *testing.T) {
 	t.Parallel()
 	old := func(cfg *Config) { cfg.MaxLevel = keyspace.FloorLevel }

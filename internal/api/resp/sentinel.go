@@ -39,10 +39,15 @@ func (c *session) checkSentinel() {
 
 // admit is dispatch.Client.Admit for the commands that the session's port has.
 func (c *session) admit(args [][]byte) (dispatch.Request, *command.Reply) {
-	if c.sentinel {
-		if refused := sentinelLacks(args); refused != nil {
-			return dispatch.Request{}, refused
-		}
+	var refused *command.Reply
+	switch {
+	case c.sentinel:
+		refused = sentinelLacks(args)
+	case c.srv.dispatcher.Policy().ModeUnknown:
+		refused = c.awaitMode(args)
+	}
+	if refused != nil {
+		return dispatch.Request{}, refused
 	}
 	return c.client.Admit(args)
 }

@@ -88,7 +88,7 @@ type Section struct {
 func Info(args [][]byte, sections []Section) command.Reply {
 	var b []byte
 	for _, s := range sections {
-		if !s.wanted(args[1:]) {
+		if !s.Wanted(args[1:]) {
 			continue
 		}
 		if len(b) > 0 {
@@ -103,7 +103,8 @@ func Info(args [][]byte, sections []Section) command.Reply {
 	return command.Verbatim(string(b))
 }
 
-func (s *Section) wanted(names [][]byte) bool {
+// Wanted reports whether INFO with these arguments includes the section.
+func (s Section) Wanted(names [][]byte) bool {
 	for _, name := range names {
 		if len(name) == len(s.Title) && strings.EqualFold(string(name), s.Title) || command.IsWord(name, "DEFAULT") && !s.OnDemand ||
 			command.IsWord(name, "ALL") || command.IsWord(name, "EVERYTHING") {

@@ -56,17 +56,16 @@ type Keeper struct {
 
 	storing wait.Mutex // held while this node changes the record
 
-	mu      sync.Mutex // guards what follows
-	record  record
-	version uint64 // of the record; 0 if the cluster has none
-	guessed bool   // the node has no data, and no leader has answered yet
-	pending edits  // in effect at this node, but not stored yet
+	mu        sync.Mutex // guards what follows
+	record    record
+	version   uint64 // of the record; 0 if the cluster has none
+	unlearned bool   // the node has no data, and no leader has answered yet
+	pending   edits  // in effect at this node, but not stored yet
 }
 
 // New returns a Keeper, and applies the settings as far as the node's own data tells.
 func New(cfg Config) *Keeper {
-	// Programs often connect while their new cluster is being created, so that is the better guess.
-	k := &Keeper{cfg: cfg, given: flags{}, record: record{FirstMode: Sentinel}, guessed: true}
+	k := &Keeper{cfg: cfg, given: flags{}, unlearned: true}
 	for _, s := range cfg.Own.Settings() {
 		if slices.Contains(cfg.Given, s.Name) {
 			k.given[s.Name] = s.String()
@@ -105,14 +104,14 @@ func (k *Keeper) Refresh() bool {
 func (k *Keeper) isNews(version uint64) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.guessed || version > k.version
+	return k.unlearned || version > k.version
 }
 
 // adopt applies a record unless the node knows a later one.
 func (k *Keeper) adopt(text []byte, version uint64) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if !k.guessed && version <= k.version {
+	if !k.unlearned && version <= k.version {
 		return false
 	}
 	next, err := parseRecord(text)
@@ -120,7 +119,7 @@ func (k *Keeper) adopt(text []byte, version uint64) bool {
 		k.cfg.Log.Error("the stored settings cannot be read, so this node keeps the ones that it had", "error", err)
 		next = k.record
 	}
-	k.record, k.version, k.guessed = next, version, false
+	k.record, k.version, k.unlearned = next, version, false
 	k.applyLocked()
 	return true
 }
@@ -129,6 +128,9 @@ func (k *Keeper) applyLocked() {
 	values, err := k.record.with(k.pending, k.cfg.Node.ClusterID()).values(k.cfg.Own, k.cfg.Defaults)
 	if err != nil {
 		k.cfg.Log.Error("this node ignores a stored setting that it cannot read", "error", err)
+	}
+	if k.unlearned {
+		values.RedisMode = k.cfg.Own.RedisMode
 	}
 	k.cfg.Apply(values)
 	k.values.Store(&values)

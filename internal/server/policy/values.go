@@ -1,8 +1,8 @@
 // Package policy has the settings that hold for a whole cluster, which stores them in one hidden
 // key.
 //
-//	keeper := policy.New(cfg)     // calls cfg.Apply now, and after each change
-//	go keeper.Run(ctx)            // stores this node's edited flags, and follows the stored settings
+//	keeper := policy.New(cfg) // calls cfg.Apply now, and after each change
+//	go keeper.Run(ctx)        // stores this node's edited flags, and follows the stored settings
 //	err := keeper.Set(ctx, map[string]string{"leader-wait": "20s"})
 //
 // The last change wins, whether CONFIG SET has made it or a node that starts with an edited flag.
@@ -40,7 +40,7 @@ type Values struct {
 	ScriptBytes             int
 	Redeliver, AtMostOnce   redeliver.Patterns
 
-	RedisMode    string // empty: the mode with which the cluster was created
+	RedisMode    string // empty: that of the cluster; in effect, only until a new node has learned it
 	SentinelName string
 
 	EtcdHistory                  time.Duration

@@ -123,7 +123,10 @@ func (s *Reporter) persistenceLines() []describe.Param {
 }
 
 func (s *Reporter) clusterLines() []describe.Param {
-	if s.Policy().NoCluster {
+	switch p := s.Policy(); {
+	case p.ModeUnknown:
+		return nil
+	case p.NoCluster:
 		return params("cluster_enabled", "0")
 	}
 	return params("cluster_enabled", "1") // redis-py's cluster client requires it
