@@ -45,12 +45,12 @@ func TestDoctorChecksEveryNodeThroughOne(t *testing.T) {
 	}
 	t.Parallel()
 	c := newSecuredCluster(t)
-	c.Nodes[1].Flags = append(c.Nodes[1].Flags, "--script-time", "200ms")
+	c.Nodes[1].Flags = append(c.Nodes[1].Flags, "--max-value-bytes", "1MiB")
 	harness.PutOnMachine(c.Nodes[2])
 	c.start()
 	harness.MustCLI(t, time.Minute, c.at("set", "a", "1")...)
 	awaitFindings(t, c.at("doctor"), "ok majority", "ok nodes", "ok versions", "ok clocks", "ok clients", "ok security",
-		"action settings [] --script-time is 200ms on n2; 30s on n1, n3",
+		"action settings [] --max-value-bytes is 1048576 on n2; 16777216 on n1, n3",
 		"action certificates [n1 n2 n3] --tls-cert expires in", "action backup [] no backup is known")
 
 	harness.MustCLI(t, time.Minute, "cask", "backup", c.Nodes[1].Data, filepath.Join(c.Dir, "backup"))
