@@ -42,6 +42,6 @@ var zoneChanges = []change{
 	}},
 	// FLUSHALL deletes the preference.
 	{"flush-drops-the-preference", "tests/integration TestDisasterRecoveryAtASecondSite", `preferred`, edits{
-		{"internal/command/key.go", `range Reserved {`, `range Reserved[:len(Reserved)-1] {`},
+		{"internal/command/key.go", `kept[i] = value`, `if string(key) != string(keyspace.PreferredZone) { kept[i] = value }`},
 	}},
 }
