@@ -114,7 +114,7 @@ func TestSeedGivesTheSameTrace(t *testing.T) {
 
 func TestEachCheckerQuotesTheGuarantees(t *testing.T) {
 	var text string
-	for _, name := range []string{"guarantees.md", "reference/limits.md", "reference/redelivery.md", "leases.md", "locks.md", "go-sdk.md", "users.md"} {
+	for _, name := range []string{"guarantees.md", "reference/limits.md", "reference/redelivery.md", "leases.md", "locks.md", "go-sdk.md", "users.md", "configuration.md"} {
 		page, err := os.ReadFile("../../docs/" + name)
 		if err != nil {
 			t.Fatal(err)

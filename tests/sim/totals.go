@@ -95,7 +95,7 @@ var seldomCheckers = []string{
 	"SDK fails over", "calm elects nobody", "follower keeps up", "new cluster", "outlives a zone", "overload slows nobody else",
 	"preferred zone leads", "promise kept", "slow disks elect", "slow leader hands over", "stops in time", "unknown is final",
 	"votes spread", "writes go on", "another history", "longest log wins", "declared restore", "lock leaves no keys",
-	"numbers rise", "lock beside an unwell follower",
+	"numbers rise", "lock beside an unwell follower", "settings",
 }
 
 // demanded returns how many cases a checker must have checked by now.

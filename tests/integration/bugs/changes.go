@@ -39,4 +39,5 @@ var changes = slices.Concat(
 	focusedChanges,
 	absenceChanges,
 	loginChanges,
+	settingChanges,
 )

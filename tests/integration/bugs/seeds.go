@@ -34,6 +34,7 @@ var firstSeeds = map[string]uint64{
 	"restart-is-set-back":                   broad + 1,
 	"rq-keeps-its-traces":                   4,
 	"rq-move-is-no-pop":                     4,
+	"setting-is-not-stored":                 12,
 	"sim/ack-before-sync":                   3,
 	"sim/answers-overtake-the-leaders-disk": 5,
 	"sim/fate-of-another-entry":             21,

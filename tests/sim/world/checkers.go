@@ -45,6 +45,7 @@ var (
 	onlyOnce       = newChecker("only once", "Once a request with `ONCE` has its answer, no [late copy](../exactly-once.md#late-copies) takes effect.")
 	staysExpired   = newChecker("stays expired", "A key or field that you have found expired never comes back.")
 	unknownIsOver  = newChecker("unknown is final", "may have been applied, but will not be applied later")
+	sameSettings   = newChecker("settings", "They survive failovers, restarts and backups")
 	timelyExpiry   = newChecker("expiry", "A key ends within a second of its time to live, even if one machine's clock is wrong or is set")
 )
 

@@ -58,9 +58,7 @@ var commands = []command{
 	{name: "change a user", do: func(w *world) bool {
 		return w.send(w.anyMachine(), "ACL", "SETUSER", "guest", "on", "nopass", "+get", "resetkeys", "~"+strconv.Itoa(rand.IntN(9)))
 	}},
-	{name: "switch keyspace events", do: func(w *world) bool {
-		return w.send(w.anyMachine(), "CONFIG", "SET", "notify-keyspace-events", []string{"", "KEA"}[rand.IntN(2)], "tracking-table-max-keys", strconv.Itoa(1e6+rand.IntN(9)))
-	}},
+	{name: "change settings", do: (*world).changeSettings},
 	{name: "pause clients", do: func(w *world) bool {
 		m, pause := w.anyMachine(), upTo(5*time.Second)
 		w.pausedUntil.Store(max(w.pausedUntil.Load(), time.Now().Add(pause+2*tickTime).UnixNano()))
