@@ -70,6 +70,7 @@ var commands = []command{
 	}},
 	{name: "disconnect clients", do: func(w *world) bool {
 		m := w.anyMachine()
+		m.faultCounts.dropped.note() // a client may notice before the operator has the reply
 		defer m.faultCounts.dropped.note()
 		return w.send(m, "CLIENT", "KILL", "TYPE", []string{"normal", "pubsub"}[rand.IntN(2)])
 	}},
