@@ -95,6 +95,35 @@ func TestNextSegmentHoldsUpAWriteForFiveSyncs(t *testing.T) {
 	})
 }
 
+// Each write of the manifest takes syncs from the log, and a rotation must wait for it.
+func TestBusyStoreOnASlowDiskDoesNotRewriteItsManifest(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		var rewrites atomic.Int64
+		o := replicatedOptions(simdisk.NewFaulty(simdisk.NewMem(), func(op simdisk.Op) *simdisk.Fault {
+			switch op.Kind {
+			case simdisk.OpSync:
+				time.Sleep(time.Second)
+			case simdisk.OpSyncDir:
+				rewrites.Add(1)
+			}
+			return nil
+		}))
+		o.SegmentBytes, o.noCommitNotes = 1<<20, false
+		s := mustOpen(t, o)
+		rewrites.Store(0)
+		for index := range uint64(20) {
+			commit(t, s, dataEntry(index+1, 1, 1, "key", "value"))
+		}
+		if n := rewrites.Load(); n != 0 {
+			t.Errorf("the busy store has rewritten its manifest %d times", n)
+		}
+		time.Sleep(5 * time.Second)
+		if n := rewrites.Load(); n != 1 {
+			t.Errorf("the manifest was rewritten %d times when the store is at rest, want once", n)
+		}
+	})
+}
+
 // A leader appends while its last entry is being synced.
 func TestFirstSlowSyncPutsOffTheNextSegment(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {

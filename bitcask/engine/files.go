@@ -142,7 +142,8 @@ func (f *fileSet) releaseEach(segments []*segment) {
 // records in the manifest how far the log is committed.
 
 const (
-	// restsAfter is how long a store must be idle before it writes the manifest.
+	// restsAfter is how long a store must be idle before it writes the manifest. Two syncs are
+	// added, because a busy store may take that long from one commit to the next.
 	restsAfter = 200 * time.Millisecond
 	// noteRetry is the pause after a failed attempt to write the manifest.
 	noteRetry = 5 * time.Second
@@ -163,7 +164,7 @@ func (f *fileSet) noteCommits(ctx context.Context) {
 				break
 			}
 			before = index
-			if !wait.For(ctx, restsAfter) {
+			if !wait.For(ctx, restsAfter+2*f.syncer.syncTime()) {
 				return
 			}
 		}
