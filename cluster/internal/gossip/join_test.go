@@ -115,7 +115,7 @@ func TestOldMemberDoesNotKeepAnEmptiedNodeFromTheRecoveredCluster(t *testing.T) 
 				for round := range 5 { // the periodic exchange may come in time once
 					time.Sleep(time.Minute)
 					recovered, stop := runAt(t, net, 1, Member{ID: fmt.Sprint("recovered", round), ClusterID: "new"}, seeds...)
-					time.Sleep(2 * time.Second)
+					time.Sleep(8 * foundingMax) // it can take three attempts, and a pause may be half as long again
 					if !knows(recovered, "emptied") || knows(recovered, "old") {
 						t.Errorf("round %d: the recovered node knows %v", round, recovered.book.Alive())
 					}
