@@ -7,6 +7,7 @@ import (
 
 	"github.com/raftcask/raftcask/bitcask/engine"
 	"github.com/raftcask/raftcask/internal/data/keyspace"
+	"github.com/raftcask/raftcask/internal/rig/vtime"
 )
 
 // changesOf returns the records of an entry's data as words.
@@ -55,15 +56,17 @@ func TestEveryWriteStaysInTheLog(t *testing.T) {
 		}, "[a=0][flush][flush a=3 a=4]"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			p, r := testProposer(t, nil)
-			mustAll(t, doN(p, c.ops, c.op))
-			got := ""
-			for _, data := range r.entries {
-				got += fmt.Sprint(changesOf(t, data))
-			}
-			if got != c.want {
-				t.Errorf("the log has %s, want %s", got, c.want)
-			}
+			vtime.Test(t, func(t *testing.T) { // on a busy machine, the real clock would end an entry early
+				p, r := testProposer(t, nil)
+				mustAll(t, doN(p, c.ops, c.op))
+				got := ""
+				for _, data := range r.entries {
+					got += fmt.Sprint(changesOf(t, data))
+				}
+				if got != c.want {
+					t.Errorf("the log has %s, want %s", got, c.want)
+				}
+			})
 		})
 	}
 }
