@@ -94,10 +94,38 @@ func TestQueueAtTheReceiverPutsNoBurstOnTheLink(t *testing.T) {
 	})
 }
 
+// fillLane puts two messages in flight, which are each larger than the window.
+func fillLane(t *testing.T, g *Gate, bytes int) (first, second *Pass) {
+	enter := func() *Pass { return g.Enter(t.Context(), time.Now(), time.Now().Add(time.Hour), bytes) }
+	opener, next := enter(), make(chan *Pass)
+	go func() { next <- enter() }()
+	synctest.Wait()
+	opener.Cancel()
+	return <-next, enter()
+}
+
+// Two such messages at once would delay a heartbeat by more than the leader's lease.
+func TestFirstLargeMessageAfterAPauseGoesAlone(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		g := NewGate(8 << 20)
+		enter := func() *Pass { return g.Enter(t.Context(), time.Now(), time.Now().Add(time.Second), firstBytes) }
+		for burst := range 2 {
+			alone := enter()
+			if enter() != nil {
+				t.Fatalf("burst %d begins with two messages", burst)
+			}
+			alone.Cancel()
+			first, second := fillLane(t, g, firstBytes)
+			first.Cancel()
+			second.Cancel()
+		}
+	})
+}
+
 func TestSmallMessagePassesLargeOnesThatWait(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		g, never := NewGate(8<<20), time.Now().Add(time.Hour)
-		first, second := g.Enter(t.Context(), time.Now(), never, 2<<20), g.Enter(t.Context(), time.Now(), never, 2<<20)
+		first, second := fillLane(t, g, 2<<20)
 		if g.Enter(t.Context(), time.Now(), time.Now().Add(time.Second), 2<<20) != nil {
 			t.Fatal("a third large message has left")
 		}
@@ -149,8 +177,7 @@ func TestMessageThatIsTriedAgainKeepsItsPlace(t *testing.T) {
 		const bytes = 2 << 20
 		g, first := NewGate(bytes), time.Now()
 		never := first.Add(time.Hour)
-		flying := g.Enter(t.Context(), first, never, bytes)
-		g.Enter(t.Context(), first, never, bytes)
+		flying, _ := fillLane(t, g, bytes)
 		left := make(chan string, 3)
 		enter := func(name string, since time.Time) {
 			go func() {

@@ -13,7 +13,9 @@ const SmallBytes = 4 << 10
 // laneBytes has the largest message of each lane but the last.
 var laneBytes = [...]int{512, SmallBytes, 64 << 10, 1 << 20}
 
-// leastMessages may always be in flight in a lane. One is received while the other is worked on.
+// leastMessages may always be in flight in a busy lane. One is received while the other is worked
+// on. After a pause, a message that fills the window goes alone, so that heartbeats slow down
+// gradually, and their timeouts can follow.
 const leastMessages = 2
 
 // timerSlack is how much a paced lane may catch up, because timers fire late.
@@ -40,6 +42,7 @@ type Gate struct {
 type lane struct {
 	bytes, messages int       // in flight
 	waiting         list.List // of *Pass
+	busy            bool      // a message has ended since the lane was last empty
 
 	perSecond float64     // the pace in bytes; 0 if there is none
 	next      time.Time   // when the pace lets the next message leave
@@ -145,7 +148,7 @@ func (p *Pass) Cancel() {
 }
 
 func (g *Gate) hasRoomLocked(l *lane) bool {
-	if l.messages < leastMessages {
+	if l.messages < leastMessages && (l.busy || l.bytes < g.window.Bytes()) {
 		return true
 	}
 	due := l.perSecond == 0 || !time.Now().Before(l.next)
@@ -177,6 +180,7 @@ func (g *Gate) endLocked(p *Pass) {
 	g.bytes -= p.bytes
 	p.lane.bytes -= p.bytes
 	p.lane.messages--
+	p.lane.busy = p.lane.messages > 0 || p.lane.waiting.Len() > 0
 	g.admitWaitingLocked(p.lane, 2*p.bytes)
 }
 
