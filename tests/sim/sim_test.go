@@ -7,6 +7,7 @@ import (
 	"go/parser"
 	"go/token"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -114,8 +115,10 @@ func TestSeedGivesTheSameTrace(t *testing.T) {
 
 func TestEachCheckerQuotesTheGuarantees(t *testing.T) {
 	var text string
-	for _, name := range []string{"guarantees.md", "reference/limits.md", "reference/redelivery.md", "leases.md", "locks.md", "go-sdk.md", "users.md", "configuration.md"} {
-		page, err := os.ReadFile("../../docs/" + name)
+	guides, _ := filepath.Glob("../../docs/*.md")
+	reference, _ := filepath.Glob("../../docs/reference/*.md")
+	for _, name := range append(guides, reference...) {
+		page, err := os.ReadFile(name)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -11,7 +11,8 @@
 //	cli.md       the program's help
 //	errors.md    Reply.Outcome, and what the SDK does with each reply
 //	metrics.md   a scrape of a running node
-//	limits.md    constants, which are read from the source so that they need not be exported
+//	limits.md    constants, which are read from the source so that they need not be exported;
+//	             likewise redelivery.md, failures.md, recovery.md and imports.md
 //
 // A new command, flag or metric needs only "make docs". A new error code, HTTP route or limit needs
 // a line in its template.

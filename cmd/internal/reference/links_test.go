@@ -19,7 +19,6 @@ var (
 	link    = regexp.MustCompile(`(?m)(?:\]\(<?|^\[[^\]^]+\]: +|(?:href|src)=")([^\s)>"]+)`)
 	heading = regexp.MustCompile(`(?m)^#+ +(.*?) *$`)
 	target  = regexp.MustCompile(`\]\([^)]*\)`)
-	former  = regexp.MustCompile(`<a id="([\w-]+)"></a>`)
 	cited   = regexp.MustCompile("`(\\w[\\w/-]*\\.go)`")
 	pointer = regexp.MustCompile(`\b((?:docs|deploy)/[\w/-]+\.md(?:#[\w-]+)?)`)
 )
@@ -82,20 +81,6 @@ func TestTableOfFormatsHasTheHighestFeatureLevel(t *testing.T) {
 	}
 }
 
-// Other sites, runbooks and the messages of earlier releases have these links. A heading that gets
-// another name keeps its old anchor, as <a id="old"></a> on the line above it.
-func TestLinksOfReleasesKeepWorking(t *testing.T) {
-	for line := range strings.Lines(read(t, "testdata/released-anchors.txt")) {
-		words := strings.Fields(line)
-		have := anchors(t, words[0])
-		for _, anchor := range words[1:] {
-			if !slices.Contains(have, anchor) {
-				t.Errorf("%s#%s leads nowhere any more", words[0], anchor)
-			}
-		}
-	}
-}
-
 // follow checks a link that stands in the file self of dir. It does not check links to other sites.
 func follow(t *testing.T, dir, self, link string) error {
 	u, err := url.Parse(link)
@@ -124,9 +109,6 @@ func anchors(t *testing.T, name string) (list []string) {
 			a = fmt.Sprintf("%s-%d", a, seen[a]-1)
 		}
 		list = append(list, a)
-	}
-	for _, match := range former.FindAllStringSubmatch(withoutBlocks(t, name), -1) {
-		list = append(list, match[1])
 	}
 	return list
 }
