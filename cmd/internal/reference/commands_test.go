@@ -22,11 +22,11 @@ var groups = []struct{ title, names string }{
 	{"Pub/Sub messages", "pubsub"}, {"Finding the nodes", "cluster sentinel"},
 }
 
-// commandTables returns an index, and a section for each group.
+// commandTables returns links to the groups, and a section for each group.
 func commandTables() (string, error) {
-	index, body, left := head("Group", "Commands"), "", len(command.All())
+	var links []string
+	body, left, printed := "", len(command.All()), differences{}
 	for _, g := range groups {
-		var names []string
 		var plain, containers string
 		for _, s := range command.All() {
 			if !slices.Contains(strings.Fields(g.names), s.Group) {
@@ -34,40 +34,60 @@ func commandTables() (string, error) {
 			}
 			left--
 			if s.Subs == nil {
-				names, plain = append(names, spelled(s.Name)), plain+commandRow(s)
+				plain += commandRow(s, printed.of(s))
 				continue
 			}
-			names = append(names, "["+spelled(s.Name)+"](#"+s.Name+")")
-			containers += "\n### " + spelled(s.Name) + "\n\n" + describe(s, " ") + "\n" + commandHead
+			containers += "\n### " + spelled(s.Name) + "\n\n" + describe(s, " ", s.Difference) + "\n" + commandHead
 			for _, sub := range slices.SortedFunc(slices.Values(s.Subs), func(a, b *command.Spec) int { return cmp.Compare(a.Name, b.Name) }) {
-				if !strings.HasSuffix(sub.Name, "|help") {
-					containers += commandRow(sub)
+				switch {
+				case strings.HasSuffix(sub.Name, "|help"):
+				case sub.Difference == s.Difference: // it stands above the table
+					containers += commandRow(sub, "")
+				default:
+					containers += commandRow(sub, printed.of(sub))
 				}
 			}
 		}
-		index += row("["+g.title+"](#"+anchor(g.title)+")", strings.Join(names, ", "))
+		links = append(links, "["+g.title+"](#"+anchor(g.title)+")")
 		body += "\n## " + g.title + "\n" + commandHead + plain + containers
 	}
 	if left != 0 {
 		return "", fmt.Errorf("%d commands are in a group that the variable groups lacks", left)
 	}
-	return index + body, nil
+	return strings.Join(links, ", ") + "\n" + body, nil
+}
+
+// differences maps the text of a difference from Redis to the first command that has printed it.
+type differences map[string]string
+
+// of returns the difference of a command. A long text is printed once, and later rows refer to it.
+func (d differences) of(s *command.Spec) string {
+	const longWords = 12
+	if len(strings.Fields(s.Difference)) < longWords {
+		return s.Difference
+	}
+	if first, ok := d[s.Difference]; ok {
+		return "As for " + first + "."
+	}
+	d[s.Difference] = spelled(s.Name)
+	return s.Difference
 }
 
 var commandHead = head("Command", "What it does", "ACL categories")
 
-func commandRow(s *command.Spec) string {
-	categories := s.Categories()
+func commandRow(s *command.Spec, difference string) string {
+	// The page says once that every command without @fast is @slow.
+	categories := slices.DeleteFunc(slices.Clone(s.Categories()), func(c string) bool { return c == "@slow" })
 	if s.InCategory("administration") {
 		categories = append(categories, "@administration")
 	}
-	return row(code(strings.TrimSpace(spelled(s.Name)+" "+s.Syntax)), describe(s, "<br>"), strings.Join(categories, " "))
+	return row(code(strings.TrimSpace(spelled(s.Name)+" "+s.Syntax)), describe(s, "<br>", difference), strings.Join(categories, " "))
 }
 
-func describe(s *command.Spec, separator string) string {
+func describe(s *command.Spec, separator, difference string) string {
 	text := prose(s.Summary)
-	if s.Difference != "" {
-		text += separator + "**Difference:** " + prose(s.Difference)
+	if difference != "" {
+		text += separator + "**Difference:** " + prose(difference)
 	}
 	return text
 }

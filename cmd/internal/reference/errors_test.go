@@ -51,6 +51,15 @@ func replyCells(t *testing.T, text string) string {
 	return strings.TrimSuffix(row(code(text), outcome, askSDK(t, name, text)), "\n")
 }
 
+// refusalCell is replyCells for a table whose errors are all final, and that therefore has no
+// columns for the outcome and the SDK.
+func refusalCell(t *testing.T, text string) string {
+	if got := replyCells(t, text) + "\n"; got != row(code(text), "not applied", "`ServerError`") {
+		t.Errorf("this error belongs into a table with outcomes: %s", got)
+	}
+	return strings.TrimSuffix(row(code(text)), "\n")
+}
+
 // askSDK lets the SDK send a command to a server that answers first with an error, and then with 1.
 func askSDK(t *testing.T, name, text string) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -131,7 +131,11 @@ func programOverview() string {
 
 func programSections() (text string) {
 	for _, cmd := range runnable(program.Commands()) {
-		text += "\n## " + cmd.CommandPath() + "\n\n```\n" + cmd.UseLine() + "\n```\n\n" + paragraphs(cmp.Or(cmd.Long, cmd.Short+"."))
+		text += "\n## " + cmd.CommandPath() + "\n\n"
+		if usage := cmd.UseLine(); strings.TrimSuffix(usage, " [flags]") != cmd.CommandPath() {
+			text += "```\n" + usage + "\n```\n\n"
+		}
+		text += paragraphs(cmp.Or(cmd.Long, cmd.Short+"."))
 		if cmd.Example != "" {
 			text += paragraphs(cmd.Example)
 		}
@@ -144,25 +148,60 @@ func programSections() (text string) {
 	return text
 }
 
-// ownFlags returns the table of a command's flags, without those that many commands share.
+var sharedName = regexp.MustCompile(`^(db$|identity$|s3-instance-role$|redis-|etcd-(password|tls)-)`)
+
+// sharedFlags returns the flags of import and inspect that other commands have too. The page lists
+// them once.
+func sharedFlags() *pflag.FlagSet {
+	shared := pflag.NewFlagSet("shared", pflag.ContinueOnError)
+	for _, name := range []string{"import", "inspect"} {
+		cmd, _, _ := program.Commands().Find([]string{name})
+		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
+			if !f.Hidden && sharedName.MatchString(f.Name) {
+				shared.AddFlag(f)
+			}
+		})
+	}
+	return shared
+}
+
+func sharedFlagTable() string {
+	table := head("Flag", "Default", "Meaning")
+	sharedFlags().VisitAll(func(f *pflag.Flag) { table += row(flagCells(f)) })
+	return table
+}
+
+// hasFlag reports whether a set has a flag with the name, the meaning and the default of f.
+func hasFlag(set *pflag.FlagSet, f *pflag.Flag) bool {
+	s := set.Lookup(f.Name)
+	return s != nil && s.Usage == f.Usage && s.DefValue == f.DefValue
+}
+
+// ownFlags returns the table of a command's flags, and links to those that it shares with others.
 func ownFlags(cmd *cobra.Command) (text string) {
-	shared, rows := clientFlags(), ""
+	var common []string
+	client, shared, rows := clientFlags(), sharedFlags(), ""
 	isClient := cmd.Flags().Lookup("addr") != nil && cmd.Flags().Lookup("user") != nil
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
-		s := shared.Lookup(f.Name)
-		if !f.Hidden && !isOutput(f) && (!isClient || s == nil || s.Usage != f.Usage || s.DefValue != f.DefValue) {
+		switch {
+		case f.Hidden || isOutput(f) || isClient && hasFlag(client, f):
+		case hasFlag(shared, f):
+			common = append(common, "["+code("--"+f.Name)+"](#shared-flags)")
+		default:
 			rows += row(flagCells(f))
 		}
 	})
 	if rows != "" {
 		text = head("Flag", "Default", "Meaning") + rows
 	}
-	var common []string
 	if isOutput(cmd.Flags().Lookup("output")) {
 		common = append(common, "[`--output`](#output-and-exit-codes)")
 	}
 	if isClient {
-		common = append(common, "the flags for [reaching a cluster](#reaching-a-cluster)")
+		common = append(common, "the [connection flags](#reaching-a-cluster)")
+	}
+	if last := len(common) - 1; last > 0 {
+		common = []string{strings.Join(common[:last], ", "), common[last]}
 	}
 	if common != nil {
 		text += "\nIt takes " + strings.Join(common, " and ") + ".\n"
