@@ -1,6 +1,14 @@
 package server
 
-// The table of costs: see docs/testing.md.
+// "make costs" sends the requests of real programs to three whole nodes, and compares what they
+// cost with testdata/costs.txt, which explains the counts and the conditions. No command rewrites
+// that file. The nodes run in virtual time, so a busy machine does not change the verdict. A round
+// trip and a disk read take the same time, syncs and computing take none, and the disk never reads
+// ahead by itself. Processor time, failures and replies of more than 64 MiB are not covered.
+//
+// On Linux, the allocations and system calls of SET and GET are counted too (costs_linux_test.go).
+// Lasting loads run on disks whose syncs take time (costs_loads_test.go). To plant regressions that
+// these tests must catch, run "make bugs BUGS=costs-".
 
 import (
 	"fmt"
@@ -86,7 +94,7 @@ func formatCosts(name string, measured map[costCondition]costCounts) string {
 }
 
 func TestCostsInTheManual(t *testing.T) {
-	const path = "../../docs/performance.md"
+	const path = "../../bench/round-trips.md"
 	table := []byte("| request | round trips at the leader | at a follower | disk reads if cold, at the leader | waits for them |\n|---|---:|---:|---:|---:|\n")
 	leader, follower, cold := costCondition{"leader", "alone", "warm"}, costCondition{"follower", "alone", "warm"}, costCondition{"leader", "alone", "cold"}
 	for _, e := range readExpectedCosts(t) {

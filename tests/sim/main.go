@@ -4,6 +4,10 @@
 //	make sim SIM=2m            random seeds for two minutes, on all processors
 //	RAFTCASK_SEED=7 make sim   one run, the same every time; keeps the nodes' log
 //
+// A failed run prints the command that repeats it, the broken promise, and a time line. A search
+// also fails if a checker skips most cases, or rarely runs in six simulated hours (in twelve, if
+// the checker applies to few runs).
+//
 // Ctrl-C ends a search with its totals. RAFTCASK_SKIP_CHECKERS lists checkers that are off, with
 // commas. They still run, so the trace stays the same.
 package main

@@ -20,7 +20,11 @@
 // twice (jobs.go), and a transaction is applied whole or not at all (transfers.go). The tests give
 // each checker wrong histories, which it must refuse.
 //
-// Workers (workers.go) run beside the traffic, on queues whose jobs must not get lost.
+// Workers (workers.go) run beside the traffic, on queues whose jobs must not get lost. They send
+// every kind of plain pop, and avoid the limits of redelivery: their replies stay below 4 KiB, and
+// they seldom reset a connection. The checkers that allow no element to return have their keys in
+// --at-most-once. The chaos tests and the simulation each decide which faults excuse a repeated
+// job.
 package workload
 
 import (
