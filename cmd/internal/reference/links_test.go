@@ -75,9 +75,9 @@ func TestCitedSourceFilesExist(t *testing.T) {
 }
 
 func TestTableOfFormatsHasTheHighestFeatureLevel(t *testing.T) {
-	row := fmt.Sprintf("| [Feature level](../upgrade.md#feature-levels) | %d |", keyspace.KnownLevel)
-	if !strings.Contains(read(t, path.Join(root, "docs/reference/breaking-changes.md")), row) {
-		t.Errorf("docs/reference/breaking-changes.md lacks the row %s", row)
+	row := fmt.Sprintf("| [Feature level](upgrade.md#feature-levels) | %d |", keyspace.KnownLevel)
+	if !strings.Contains(read(t, path.Join(root, "docs/compatibility.md")), row) {
+		t.Errorf("docs/compatibility.md lacks the row %s", row)
 	}
 }
 
