@@ -27,12 +27,26 @@
 // checksum covers every byte: if the disk changes one, reading it returns [ErrCorrupt]. After a
 // failed sync, nobody knows what is on disk, so the store takes no more writes ([ErrPoisoned]).
 //
+// A full disk gives [ErrNoSpace]. While the process has too many open files, a call that must open
+// one returns the system's error, EMFILE or ENFILE. In both cases the write is not applied, reads
+// go on, and writes work again as soon as the shortage ends.
+//
+// # Ownership of slices
+//
+// Writes copy their keys and values. Reads, loops and cursors return copies, which the caller may
+// keep and change. Only the slices that [Store.Scan] passes to its function are valid for no longer
+// than that call.
+//
 // # Limits
 //
 // Keys have 1 to 65,535 bytes. All of them are in memory, outside the garbage-collected heap. Each
 // takes 33 to 37 bytes in addition to the key itself, and up to 9 more in a store with less than
 // half a million keys. Values have up to 8 MiB, or up to 64 MiB with [Options.MaxValueBytes]. One
 // process writes to a store at a time.
+//
+// Gets read a value through a memory map only if the page cache has it. So a disk that hangs stops
+// only the goroutines that use it, unless the system has just evicted such a page, or
+// [Options.MapWrites] is set.
 //
 // # Looking at a store, and copying it
 //

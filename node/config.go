@@ -28,8 +28,9 @@ type Config struct {
 	Dir string
 
 	// Addr is the host:port at which other nodes find this one, by TCP and UDP. Raft gets a free
-	// port on the same host. The default is a free port on loopback. A new node is named after its
-	// Addr, unless the setting "id" names it.
+	// port on the same host; behind a firewall, choose that port with the setting "peer-addr". The
+	// default is a free port on loopback. A new node is named after its Addr, unless the setting
+	// "id" names it.
 	Addr string
 	// Join has the Addr of all nodes, and may be the same list for each. A new node with Join waits
 	// until a cluster admits it, or until Node.Init creates one. A node without Join stands alone:

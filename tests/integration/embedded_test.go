@@ -22,20 +22,12 @@ func TestProgramsOfThePageOnEmbeddedNodes(t *testing.T) {
 	t.Parallel()
 	module, server := harness.TempDir(t), harness.NewNode(t, harness.TempDir(t), "server")
 	addrs := []string{harness.FreeAddr(t), harness.FreeAddr(t), server.Gossip}
-	writeModule(t, module, strings.NewReplacer("127.0.0.1:10379", addrs[0], "127.0.0.1:10380", addrs[1], "127.0.0.1:10381", addrs[2]))
-	run := func(name string, args ...string) string {
-		cmd := exec.Command(name, args...)
-		cmd.Dir = module
-		out, err := cmd.CombinedOutput()
-		if err != nil {
-			t.Fatalf("%s: %v\n%s", cmd, err, out)
-		}
-		return string(out)
-	}
-	run("go", "build", "-buildvcs=false", "-o", "bin/", "./alone", "./counter")
-	run("go", "test", "-buildvcs=false", "-vet=off", "./tested")
+	ports := strings.NewReplacer("127.0.0.1:10379", addrs[0], "127.0.0.1:10380", addrs[1], "127.0.0.1:10381", addrs[2])
+	writeModule(t, module, "node.md", ports, "alone/main.go", "counter/main.go", "tested/counter_test.go")
+	runInModule(t, module, "go", "build", "-buildvcs=false", "-o", "bin/", "./alone", "./counter")
+	runInModule(t, module, "go", "test", "-buildvcs=false", "-vet=off", "./tested")
 	for _, want := range []string{"1 <nil>\n", "2 <nil>\n"} {
-		if got := run("bin/alone"); !strings.HasSuffix(got, want) {
+		if got := runInModule(t, module, "bin/alone"); !strings.HasSuffix(got, want) {
 			t.Errorf("the first program prints %q, want %q", got, want)
 		}
 	}
@@ -67,8 +59,33 @@ func TestProgramsOfThePageOnEmbeddedNodes(t *testing.T) {
 	}
 }
 
-// writeModule writes each program of the page into a package of a module that uses this checkout.
-func writeModule(t *testing.T, dir string, ports *strings.Replacer) {
+func TestProgramsOfThePageOnTheEmbeddedEngine(t *testing.T) {
+	t.Parallel()
+	module := harness.TempDir(t)
+	writeModule(t, module, "embedded.md", strings.NewReplacer(), "greet/main.go", "finish/main.go")
+	runInModule(t, module, "go", "build", "-buildvcs=false", "-o", "bin/", "./greet", "./finish")
+	for program, want := range map[string]string{"bin/greet": "hello\n", "bin/finish": "done:1=wash\ndone:2=cook\n"} {
+		if got := runInModule(t, module, program); got != want {
+			t.Errorf("%s prints %q, want %q", program, got, want)
+		}
+	}
+}
+
+// runInModule returns the output of a command, which must succeed.
+func runInModule(t *testing.T, module, name string, args ...string) string {
+	t.Helper()
+	cmd := exec.Command(name, args...)
+	cmd.Dir = module
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", cmd, err, out)
+	}
+	return string(out)
+}
+
+// writeModule writes the programs of a page into the named files of a module that uses this
+// checkout.
+func writeModule(t *testing.T, dir, page string, ports *strings.Replacer, names ...string) {
 	root, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)
@@ -86,8 +103,7 @@ func writeModule(t *testing.T, dir string, ports *strings.Replacer) {
 		"go.mod": strings.Replace(read("go.mod"), ours, "outside", 1) + fmt.Sprintf("\nrequire %s v0.0.0\nreplace %s => %q\n", ours, ours, root),
 		"go.sum": read("go.sum"),
 	}
-	names := []string{"alone/main.go", "counter/main.go", "tested/counter_test.go"}
-	blocks := regexp.MustCompile("(?ms)^```go\n(.*?)^```$").FindAllStringSubmatch(read("docs/node.md"), -1)
+	blocks := regexp.MustCompile("(?ms)^```go\n(package .*?)^```$").FindAllStringSubmatch(read("docs/"+page), -1)
 	if len(blocks) != len(names) {
 		t.Fatalf("the page has %d programs", len(blocks))
 	}
