@@ -39,7 +39,7 @@
 //
 //	propose                turns operations into Raft entries
 //	datadir                the files of a node, its identity, and the checks when it starts
-//	votes                  stores Raft's term and vote
+//	internal/votes         stores Raft's term and vote
 //	internal/saferaft      guards hashicorp/raft against its open bugs
 //	internal/leaderhealth  decides whether a leader that answers must go nevertheless
 //	internal/confirm       lets a leader make sure that it still leads, before it answers a read

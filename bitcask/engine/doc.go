@@ -27,11 +27,12 @@
 //	MANIFEST       names the segments that belong to the store; replaced as a whole
 //	00000007.seg   a segment: log entries, or merged records
 //	00000007.hint  the keys of a sealed segment, for a faster Open; can be made again
-//	RESERVE        zeros: room for a merge on a full disk; may be missing
-//	RESERVE-LOG    zeros: room for deletes and elections on a full disk; may be missing
+//	RESERVE        no data: room for a merge on a full disk; may be missing
+//	RESERVE-LOG    no data: room for deletes and elections on a full disk; may be missing
 //	incoming-*     a checkpoint being received
 //
-// Segment ids are never used twice. The package comment of internal/disk describes the formats.
+// Segment ids are never used twice. The package comment of internal/disk describes the formats,
+// and bitcask/DESIGN.md has the reasons for the design.
 //
 // # What is assumed, and what is not
 //

@@ -1,6 +1,6 @@
 // Package disk reads and writes the files of a store: segments, their hints, and the manifest that
 // names them. It distinguishes damage from a torn tail, which a crash leaves (torntail.go). Package
-// bitcask decides which files belong to the store, and deletes the others.
+// engine decides which files belong to the store, and deletes the others.
 //
 //	seg, err := disk.OpenSegment(fs, dir, meta)
 //	err = seg.Scan(func(f *disk.Frame, e *disk.Entry) error { ... })

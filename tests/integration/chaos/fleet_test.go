@@ -143,7 +143,7 @@ func (f *fleet) heal() {
 
 // refusedToStart reports whether a node ended because the fault "full disk" met it during its
 // start. That fault also refuses to overwrite bytes, as a copy-on-write file system may. Then a node
-// must not start (bitcask/DESIGN.md).
+// must not start (bitcask/design/log.md).
 func refusedToStart(log string) bool {
 	log = strings.TrimSpace(log)
 	last := log[strings.LastIndexByte(log, '\n')+1:]
