@@ -1,5 +1,8 @@
 # Declares that the claim data-raftcask-0 comes from a volume snapshot. Run it for each restored claim while no node runs;
 # docs/healing.md has the steps.
+#
+# The Helm chart keeps the first three pods in --join when you scale down. So for a cluster that has shrunk to one pod, run the
+# steps for raftcask-0 alone, and add --members=raftcask-0 to the args below.
 apiVersion: batch/v1
 kind: Job
 metadata:

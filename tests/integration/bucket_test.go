@@ -547,7 +547,7 @@ func TestManualBacksUpToABucket(t *testing.T) {
 	b := startBucketTest(t, 1)
 	harness.Need(t, "age", "--version")
 	b.c.Nodes[0].Ask("SET", "greeting", "hello")
-	script := fmt.Sprintf("export RAFTCASK_ADDR=%s %s\n%s", b.c.AddrList(), strings.Join(b.Env, " "), harness.PageCommands(t, "backup.md#Back up to S3, encrypted"))
+	script := fmt.Sprintf("export RAFTCASK_ADDR=%s %s\n%s", b.c.AddrList(), strings.Join(b.Env, " "), harness.PageCommands(t, "buckets.md"))
 	o := harness.RunShell(t, harness.TempDir(t), script)
 	if o.Code != 0 {
 		t.Fatal(o)

@@ -174,9 +174,28 @@ func TestFollowingBackupMakesAWholeCopyEachDay(t *testing.T) {
 	}
 }
 
+// TestManualUndoesAFlush puts a flush between the page's backup and its restore. A new job arrives,
+// and a worker waits, before anybody notices.
 func TestManualUndoesAFlush(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 1)
-	wantInOrder(t, harness.RunPage(t, "backup.md#Point-in-time recovery", c.Nodes...), "deleted all keys",
+	follow, undo, _ := strings.Cut(harness.PageCommands(t, "backup.md#Point-in-time recovery"), "\n")
+	o := bash(t, c, follow+` > follow.log 2>&1 & backup=$!
+until grep -s "backed up" follow.log; do kill -0 $backup; sleep 0.1; done
+raftcask do --db 1 LPUSH queue:mail old-1
+raftcask do --db 2 LPUSH reports old-2
+raftcask do FLUSHALL
+raftcask do --db 1 LPUSH queue:mail new
+raftcask do --db 2 BRPOP reports 0 > worker.log & worker=$!
+kill $backup; wait $backup
+revision=$(raftcask inspect backups/prod | sed -n 's/.*--until \([0-9]*\).*/\1/p')
+`+strings.ReplaceAll(undo, "--until 8", "--until $revision")+`
+raftcask do --db 1 LRANGE queue:mail 0 -1
+wait $worker; cat worker.log
+raftcask restore backups/prod data --id n1 --until $revision`)
+	if o.Code != 0 {
+		t.Fatal(o)
+	}
+	wantInOrder(t, o.Stdout, "deleted all keys",
 		"would bring back 1 key, and would merge 1", "brought back 1 key, and merged 1", "new\nold-1\n", "reports\nold-2\n", "holds 2 keys")
 }

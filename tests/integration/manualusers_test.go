@@ -21,7 +21,7 @@ func TestUsersOfTheManualCanDoWhatItSays(t *testing.T) {
 		{"users.md", "SETUSER (app on [^`]+)`", "SET app:k v,GET app:k,INFO", "GET other,FLUSHALL,PUBLISH app:c m"},
 		{"users.md", "SETUSER (app &[^`]+)`", "PUBLISH app:c m,GET app:k", "PUBLISH other m"},
 		{"users.md", "SETUSER (ops [^`]+)`", "ACL LIST,SET other v,PUBLISH other m", ""},
-		{"console.md", `SETUSER (viewer .*)`, "RAFTCASK OVERVIEW,SLOWLOG GET,CLIENT LIST,RANGE app/,GET app/k", "SET app/k v,GET other"},
+		{"monitoring.md", `SETUSER (viewer .*)`, "RAFTCASK OVERVIEW,SLOWLOG GET,CLIENT LIST,RANGE app/,GET app/k", "SET app/k v,GET other"},
 		{"monitoring.md", `SETUSER (prometheus .*)`, "INFO", "GET other"},
 		{"users.md", "SETUSER (default resetpass [^`]+)`", "ACL LIST", ""},
 	} {

@@ -236,32 +236,42 @@ func TestBackupAndRestoreReportNoFalseSuccess(t *testing.T) {
 	check("test ! -e new", 0, "")
 }
 
-// TestCommandsOfTheBackupPage runs them in order. A function stands in for kubectl. The sections
-// that flush the cluster or need a bucket have tests of their own.
+// TestCommandsOfTheBackupPage runs them in order, and those of its reference, against a cluster with
+// TLS and a password. The login comes only from the page. A function stands in for kubectl. The
+// section that flushes the cluster has a test of its own.
 func TestCommandsOfTheBackupPage(t *testing.T) {
 	if testing.Short() {
 		t.Skip("makes and restores several backups")
 	}
 	t.Parallel()
-	c := harness.StartCluster(t, 4)
-	harness.MustCLI(t, time.Minute, "set", "greeting", "hello from the backup", "--addr", c.AddrList())
-	survivor := c.Nodes[3]
-	c.WaitCaughtUp(survivor, time.Minute)
+	c := newSecuredCluster(t)
+	c.start()
+	harness.MustCLI(t, time.Minute, c.at("set", "user:1", "hello from the backup")...)
+	survivor := c.Nodes[2]
+	harness.MustCLI(t, time.Minute, "get", "user:1", "--addr", survivor.Resp, "--tls-ca", c.ca, "--password-file", c.passwordFile)
 	survivor.Stop()
-	script := `mv ` + survivor.Data + ` survivor
-kubectl() { [ "$4" = /raftcask ] && raftcask "${@:5}"; }
-` + harness.PageCommands(t, "backup.md")
-	for _, section := range []string{"Point-in-time recovery", "Back up to S3, encrypted"} {
-		script = strings.Replace(script, harness.PageCommands(t, "backup.md#"+section), "", 1)
-	}
-	places := []string{"host1:7379", c.Nodes[0].Resp, "host2:7379", c.Nodes[1].Resp, "host3:7379", c.Nodes[2].Resp}
+	commands := strings.Replace(harness.PageCommands(t, "backup.md"), harness.PageCommands(t, "backup.md#Point-in-time recovery"), "", 1)
+	first, rest, _ := strings.Cut(commands, "\n")
+	script := strings.Join([]string{
+		"mv " + survivor.Data + " survivor; cp " + c.ca + " ca.crt; cp " + c.passwordFile + " password",
+		`kubectl() { [ "$4" = /raftcask ] && raftcask "${@:5}"; }`,
+		first,
+		"cat > .raftcask <<END\n" + onPage(t, "backup.md", "(RAFTCASK_ADDR=[^`]+)") + "END",
+		rest,
+		harness.PageCommands(t, "reference/recovery.md"),
+		"cp -a backups/prod prod",
+		onPage(t, "backup.md", `(raftcask restore \S+ /var/lib/raftcask .*)`),
+		"cat backup.log",
+	}, "\n")
+	places := []string{"10.0.0.1,10.0.0.2,10.0.0.3", c.AddrList(), "/usr/bin/", "", "/var/lib/raftcask", "restored"}
 	for _, port := range []string{"7400", "8400", "9400", "10400"} {
 		places = append(places, "127.0.0.1:"+port, harness.FreeAddr(t))
 	}
-	o := bash(t, c, strings.NewReplacer(places...).Replace(script))
-	if o.Code != 0 || !strings.Contains(o.Stdout, "hello from the backup") || strings.Count(o.Stdout, "holds 1 key") != 4 {
-		t.Errorf("%v", o)
+	o := harness.RunShell(t, harness.TempDir(t), strings.NewReplacer(places...).Replace(script))
+	if o.Code != 0 || strings.Count(o.Stdout, "holds 1 key") != 4 {
+		t.Fatal(o)
 	}
+	wantInOrder(t, o.Stdout, "hello from the backup", "restored holds 1 key", "backed up cluster")
 }
 
 // TestBackupGoesOnThroughTheNextNode: the first node is killed during the backup, or has a damaged

@@ -1,6 +1,10 @@
 package kv
 
 // This file has "list --largest".
+//
+// On one node with 10 million keys in 5 million folders, on two busy cores, it took 47 s and 42 MiB,
+// against 37 MiB for 200,000 keys. Beside it, "raftcask bench" fell from 10,900 to 7,600 requests a
+// second. These are medians of seven alternating runs of 3 s, which varied by a factor of three.
 
 import (
 	"bufio"

@@ -30,6 +30,10 @@
 // when the data is more than a few seconds old. A change of a value is a compare-and-set, so old data
 // cannot make it overwrite anything.
 //
+// The charts come from samples that each node takes of all nodes once a second, and keeps in memory
+// until it restarts. So they still show the history of a node that has died. The write latency and
+// the sync time are those of the slowest node, and the rates include the page's own reads.
+//
 // The package starts no goroutine.
 package console
 
