@@ -1,5 +1,6 @@
 # Three nodes on one machine, to try containers out: `make image`, then `docker compose -p raftcask -f deploy/compose.yaml up -d`.
 # Create the cluster once: `docker compose -p raftcask -f deploy/compose.yaml exec n1 /raftcask cluster init`.
+# `down` in place of `up -d` stops the nodes, and `down -v` also deletes their data.
 # All three share this machine's disk and power; a cluster that is to survive a machine needs three machines.
 version: "3.7" # read by docker-compose 1; newer ones ignore it
 

@@ -1,13 +1,9 @@
 # The settings of one node. Each flag of "raftcask serve" is a key here; "man raftcask" lists them.
 # The same file is right for the first start and for all later ones.
 #
-# Before the first start, make two files once, and copy them to /etc/raftcask on every machine:
-#
-#   raftcask secret > secret; raftcask secret > password
-#
-# Then run "systemctl enable --now raftcask" on every machine, and on one of them:
-#
-#   raftcask cluster init --password-file /etc/raftcask/password
+# docs/install.md has the steps for a new cluster. In short: copy the secret and the password to
+# /etc/raftcask, fill in id, join and the addresses, and run "systemctl enable --now raftcask" on
+# every machine. Then run "raftcask cluster init" once.
 
 # The node's name, different on each machine. The first start stores it in the data directory.
 #id: n1
@@ -15,7 +11,8 @@
 # The data directory, on any disk. The unit makes it, and gives it to the user raftcask.
 data: /var/lib/raftcask
 
-# The cluster's secret, and the password of the user default.
+# The cluster's secret, and the password of the user default. Make each file once, with
+# "raftcask secret > FILE", and copy it to every machine.
 secret-file: /etc/raftcask/secret
 password-file: /etc/raftcask/password
 

@@ -12,6 +12,17 @@ package propose
 //
 // So no Lua state or result is kept during a wait. A dry run leaves no reply, event, log line,
 // statistic or receipt. Renewals wait for no other client's dry run.
+//
+// A cold read still delays other writes in these cases:
+//   - The store does not count as cold: no other read waits for the disk, and reads have lately
+//     waited for less than a tenth of the time.
+//   - The dry run reaches one of the limits below.
+//   - A script, or a command on large collections, has lately found everything cached, and so gets
+//     no dry run. If it turns cold again, the calls that are already queued start over.
+//   - SPOP draws its member only when it really runs.
+//   - Concurrent scripts each pop an id and read its job, and the look-ahead cannot predict the
+//     job's key (internal/command/collection_ahead.go).
+//   - A follower has forwarded the write in one batch with others, which wait for it.
 
 import (
 	"bytes"

@@ -1,5 +1,19 @@
-# Makes the volume of the first node from a bucket. Apply it before the nodes exist; docs/kubernetes.md has the steps.
-# Keep your edited copy out of what Argo CD syncs: its arguments are those of one restore.
+# Restores a cluster from a bucket without Helm, as under Argo CD. It makes the volume of the first node.
+#
+# 1. Turn off automatic sync. Check the backup with "raftcask inspect", because step 3 deletes the nodes' data.
+# 2. Copy this file, and fill in the image, the bucket, the volume's size and perhaps --until. Keep the copy out of Git: it is for one restore.
+# 3. Run these commands. The Secret "bucket" must exist, as for backups (docs/kubernetes.md).
+#
+#      kubectl -n raftcask delete statefulset raftcask
+#      kubectl -n raftcask delete pvc data-raftcask-0 data-raftcask-1 data-raftcask-2    # one for each node
+#      kubectl -n raftcask create secret generic backup-key --from-file=key.txt
+#      kubectl apply -f restore-bucket.yaml
+#      kubectl -n raftcask wait --for=condition=complete --timeout=1h job/raftcask-restore
+#      kubectl -n raftcask logs job/raftcask-restore                                     # names the cluster and the point in time
+#      kubectl -n raftcask delete job/raftcask-restore secret/backup-key
+#
+# 4. Sync the application, or apply the manifests. The nodes' Secret must have the password that the user default had in the backup.
+# 5. Set backup.owner to the new cluster's id.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

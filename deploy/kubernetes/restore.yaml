@@ -1,5 +1,8 @@
-# Makes the volume of the first node from the backup. Apply it before the nodes exist; docs/kubernetes.md has the steps.
-# The backup is on the claim raftcask-backup. For s3://BUCKET/PREFIX, take restore-bucket.yaml.
+# Restores a cluster from the claim raftcask-backup without Helm. It makes the volume of the first node. For a bucket, take restore-bucket.yaml.
+#
+# 1. Delete the StatefulSet and its claims.
+# 2. Fill in the image and the volume's size, and apply this file. Delete its Job when it is complete.
+# 3. Apply raftcask.yaml again, and back up into a new directory.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

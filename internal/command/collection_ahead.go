@@ -3,7 +3,8 @@ package command
 // Queues such as BullMQ pop an id in a script, and then read the job under a key that contains the
 // id. The dry runs of all workers see the same id, so the proposer would wait for each job of a
 // cold backlog. Instead, the disk reads the same records for the ids that follow in the queue. A
-// wrong guess changes no reply.
+// wrong guess changes no reply. The script must take the id before it reads the job, by a pop or by
+// ZREM of the first member.
 
 import (
 	"bytes"

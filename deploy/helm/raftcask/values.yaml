@@ -1,6 +1,8 @@
 # docs/kubernetes.md says how to install, grow, shrink and repair a cluster.
 
-# The number of nodes. A lower number removes the highest pods from the cluster, and then deletes their claims.
+# The number of nodes. Begin with 3 or 5, because all nodes of a new cluster vote.
+# A lower number removes the highest pods from the cluster, disconnects their clients, and deletes their claims.
+# A change restarts no other pod, unless the cluster was installed with fewer than three nodes.
 replicas: 3
 
 # No image is published. "make image" builds one; push it to a registry of your own.
@@ -36,7 +38,8 @@ etcd:
   # Serve etcd's API on port 2379.
   enabled: false
 
-# The Service for clients. Nodes name each other by their pods, so outside Kubernetes use a client for a single Redis.
+# The Service for clients. Nodes advertise the names of their pods, which resolve only inside Kubernetes.
+# So outside Kubernetes, use a client for a single Redis.
 service:
   type: ClusterIP
   annotations: {}
@@ -123,7 +126,10 @@ backup:
   owner: ""
   # Further flags of "raftcask backup": [--s3-sse=aws:kms]
   extraArgs: []
-  # Further volumes of the backup and the restore, for the files that AWS_CA_BUNDLE or AWS_CONFIG_FILE name.
+  # Further volumes of the backup and the restore, for the files that AWS_CA_BUNDLE or AWS_CONFIG_FILE name. For a private authority,
+  # put AWS_CA_BUNDLE=/etc/bucket-ca/ca.crt into the Secret above, and set:
+  #   extraVolumes: [{name: authority, secret: {secretName: bucket-ca}}]
+  #   extraVolumeMounts: [{name: authority, mountPath: /etc/bucket-ca}]
   extraVolumes: []
   extraVolumeMounts: []
 
@@ -140,11 +146,14 @@ backup:
 restore:
   # A name that no earlier restore had, such as march-14, replaces the cluster by one from the backup. The value may stay.
   name: ""
-  # s3://BUCKET/PREFIX, or a directory in backup.claimName. The default is where the backups go.
+  # s3://BUCKET/PREFIX, or a directory in backup.claimName, which the first pod's machine must be able to mount.
+  # The default is where the backups go. For a second restore before you have set backup.owner, write
+  # one cluster's folder: s3://BUCKET/PREFIX/CLUSTER-ID.
   from: ""
   # An existing Secret with the key key.txt, the private key of an encrypted backup.
   identitySecretName: ""
   # A revision or a time, as text. The default is the end of the backup.
   until: ""
   # An until or a from that an earlier restore has used is refused. To allow it, repeat the name here.
+  # The chart forgets earlier restores if the namespace is lost.
   confirm: ""
