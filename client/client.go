@@ -26,9 +26,13 @@
 // a few seconds before you read the key, and do not read with Stale.
 //
 // A write without a ticket is not sent again after an unknown outcome, and returns an *UnknownError
-// at once. These writes have none: commands about the cluster or its users, all writes while the
-// cluster can keep no more receipts, and those beyond 16,384 that are in flight. For writes that
-// can be repeated without harm, see RetryUnknown.
+// at once. These writes have none: FUNCTION, commands about the cluster, its settings or its users,
+// all writes for 5 s after the cluster had no room for a receipt, and those beyond 16,384 that are
+// in flight. For writes that can be repeated without harm, see RetryUnknown.
+//
+// When the client gives up a connection with unanswered writes, it resets the connection. So the
+// kernel cannot deliver them after a partition, and undo a newer write. A proxy in between may
+// still deliver what it has received.
 //
 // A mistake with TLS ends a call as soon as no node is left to try: a certificate that has expired,
 // is for another name or from another authority, or TLS on one side only.
@@ -50,6 +54,18 @@
 // and no error. A job that reaches no caller returns to its list or sorted set, even if the program
 // is killed, unless the nodes' --at-most-once names the key.
 //
+// Pops in Do, a Batch or Transact also learn their outcome, but pops in scripts do not. The job of
+// a pop in Transact does not return to its key. An idle blocking pop stops about 100 ms after its
+// context has ended.
+//
+// The client confirms each job as it hands the job over, which costs one small write. A job that is
+// not confirmed returns after 5 to 10 s. If a node or a connection fails, the job reaches the
+// caller exactly once, provided that the reply has at most 1 MiB. A job comes twice only if its
+// confirmation cannot reach a working leader for 5 s, or if the program ends in an outage.
+//
+// On full disks, BLPop, BRPop, BLMove and Consume go on waiting. A blocking command in Do that
+// times out then ends with ErrNotApplied.
+//
 // # Nodes
 //
 // Every node answers every command, with the help of the leader. To save that hop, the SDK prefers
@@ -68,6 +84,22 @@
 // A Client stays with the cluster of the first node that it reaches. It refuses nodes of another
 // cluster (ErrOtherCluster) and nodes without a cluster, because they would say that the keys do
 // not exist. "raftcask recover" makes a new cluster, for which you need a new Client.
+//
+// # Lagging nodes
+//
+// Writes need only a majority, so one follower can be slow, frozen or cut off while the cluster
+// works. The SDK keeps its waits away from that node, if the user may send INFO:
+//
+//   - A lock's waiter, a pop and Consume wait at the leader, and follow the next leader within a
+//     few seconds.
+//   - A watch waits at any node that is well, if possible in Options.Zone. It leaves a lagging node
+//     within about 6 s, or 12 s while it has no events. New watches avoid that node for 30 s, twice
+//     as long after each further failure, and for as long as it lags.
+//   - A subscription of Dial waits at the first address whose node is well; see Conn.
+//
+// If the SDK reaches no node that is well, it uses one that lags. A node shows raft_lagging:1 in
+// INFO raft if it knows no leader, if its syncs take 100 ms longer than those of a majority, or if
+// it keeps applying commits 250 ms late.
 //
 // # Concurrent writers
 //

@@ -13,9 +13,10 @@ import (
 // leader, repeats nothing, and does not connect again. After any error that is not a *ServerError,
 // the outcome of an unanswered write is unknown, and the Conn is closed.
 //
-// While a Conn with several addresses has subscriptions, it checks its node once a second. If that
-// node is frozen, cut off or lagging for some seconds, and another one is well, Receive returns an
-// error. Dial again then.
+// While a Conn with several addresses has subscriptions, it checks its node once a second, on a
+// second connection. If that node is frozen, cut off or lagging, and another one is well, Receive
+// returns an error within about 8 s, or some seconds more behind a saturated link. Dial and
+// subscribe again then. Messages that are published in between are lost.
 //
 // One goroutine may call Send while another one calls Receive. Any goroutine may call Close.
 type Conn struct {

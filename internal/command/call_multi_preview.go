@@ -6,6 +6,9 @@ package command
 //
 // A preview first checks the keys that are watched already. So all previews of a transaction show
 // one state. For that, it is enough that a missing key is missing again; EXEC asks for more.
+//
+// FCALL also watches the function libraries. Like any read, a preview adds to the log only if it
+// meets an expired key.
 
 import (
 	"bytes"

@@ -1,6 +1,9 @@
 package command
 
 // This file has the commands that need the keys in order: RANGE and DELPREFIX.
+//
+// In a transaction or script, RANGE gives the revision -1 to a key whose last write is not
+// committed yet, and to its page.
 
 import (
 	"bytes"

@@ -1,6 +1,10 @@
 package command
 
 // This file has the commands that look at all keys: SCAN, KEYS, RANDOMKEY, DBSIZE.
+//
+// A pattern that begins with plain text uses the sorted index, once that is built. SCAN then
+// returns all matches in its first reply if at most 1,000 keys have the prefix, or at most as many
+// as its COUNT. Otherwise it goes through all keys, as in Redis.
 
 import (
 	"bytes"

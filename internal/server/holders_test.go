@@ -30,7 +30,7 @@ import (
 	"github.com/raftcask/raftcask/internal/sys/vfs/simdisk"
 )
 
-// shortestTTL is the time to live that docs/leases.md names.
+// shortestTTL is the time to live that docs/locks.md names.
 const shortestTTL = 2 * time.Second
 
 // holding is a rack of three nodes with all front ends, on which computing takes time.

@@ -3,6 +3,9 @@ package integration
 import (
 	"errors"
 	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -110,10 +113,47 @@ func TestLeaseAndLockPagesWork(t *testing.T) {
 	t.Parallel()
 	harness.Need(t, "redis-cli", "--version")
 	c := harness.StartCluster(t, 1)
-	wantInOrder(t, harness.RunPage(t, "leases.md", c.Nodes...), "OK\nOK\n10000\n", "svc/admin/a\t10.0.0.7:81\nsvc/web/a\t10.0.0.7:80\n2\n")
-	wantInOrder(t, harness.RunPage(t, "locks.md", c.Nodes...),
+	wantInOrder(t, harness.RunPage(t, "locks.md#Leases", c.Nodes...), "OK\nOK\n10000\n", "svc/admin/a\t10.0.0.7:81\nsvc/web/a\t10.0.0.7:80\n2\n")
+	wantInOrder(t, harness.RunPage(t, "locks.md#From the command line", c.Nodes...),
 		"leads with token ", "\ndone\nleads with token ", "\ndone\nleads with token ", "\ndone\n")
-	wantInOrder(t, harness.RunPage(t, "transactions.md#Compare-and-set", c.Nodes...), "OK\nOK\nstale\n")
+	wantInOrder(t, harness.RunPage(t, "transactions.md", c.Nodes...), "OK\nOK\nstale\n")
+}
+
+// TestFirstProgramsWorkWithTLSAndALogin: the programs that open the pages on the SDK and on locks
+// need only the user and the variables that the SDK's page names.
+func TestFirstProgramsWorkWithTLSAndALogin(t *testing.T) {
+	t.Parallel()
+	c := harness.NewCluster(t, 1)
+	file := func(name string) string { return filepath.Join(c.Dir, name) }
+	makeCertificate(t, file("ca.crt"), file("tls.key"))
+	n := c.Nodes[0]
+	n.Flags = append(n.Flags, "--tls-cert", file("ca.crt"), "--tls-key", file("tls.key"))
+	n.Start()
+	harness.Eventually(t, harness.ReadyTimeout, "the node takes writes", func() error {
+		o := harness.RunCLI(t, time.Minute, "set", "k", "v", "--addr", n.Resp, "--tls-ca", file("ca.crt"))
+		if o.Code != 0 {
+			return fmt.Errorf("%v", o)
+		}
+		return nil
+	})
+	for _, page := range []string{"go-sdk", "locks"} {
+		program := onPage(t, page+".md", "(?s)```go\n(package main\n.*?)```")
+		if err := os.WriteFile(file(page+".go"), []byte(program), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-o", file(page), file(page+".go"))
+		if out, err := build.CombinedOutput(); err != nil {
+			t.Fatalf("the program of %s.md: %v\n%s", page, err, out)
+		}
+	}
+	address := "export RAFTCASK_ADDR=" + n.Resp + "\n"
+	administrator := address + "export RAFTCASK_TLS_CA=ca.crt\n" + onPage(t, "go-sdk.md", "(?s)```\n(raftcask secret .*?)```")
+	variables := onPage(t, "go-sdk.md", "(?s)```\nexport RAFTCASK_ADDR=[^\n]*\n(.*?)```")
+	o := harness.RunShell(t, c.Dir, "("+administrator+")\n"+address+variables+"raftcask do ACL WHOAMI\n./go-sdk\n./locks 2>&1")
+	if o.Code != 0 {
+		t.Fatal(o)
+	}
+	wantInOrder(t, o.Stdout, "app", "hello\n", "working with token ")
 }
 
 func TestCommandUnderALockEndsWithTheLock(t *testing.T) {

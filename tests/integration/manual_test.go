@@ -37,8 +37,15 @@ func TestFirstClusterPageWorks(t *testing.T) {
 	}
 }
 
-// TestRangesPageWorks: the page's commands print what its comments say.
-func TestRangesPageWorks(t *testing.T) {
+func TestGuaranteesPageWorks(t *testing.T) {
+	t.Parallel()
+	harness.Need(t, "redis-cli", "--version")
+	c := harness.StartCluster(t, 3)
+	wantInOrder(t, harness.RunPage(t, "guarantees.md", c.Nodes...), "OK\nhello\n")
+}
+
+// TestListingsOfTheWatchesPageWork: the section's commands print what their comments say.
+func TestListingsOfTheWatchesPageWork(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 1)
 	harness.Eventually(t, harness.ReadyTimeout, "the feature level", func() error {
@@ -47,7 +54,7 @@ func TestRangesPageWorks(t *testing.T) {
 		}
 		return nil
 	})
-	wantInOrder(t, harness.RunPage(t, "ranges.md", c.Nodes...),
+	wantInOrder(t, harness.RunPage(t, "watches.md#List and delete by prefix", c.Nodes...),
 		"10.0.0.5:5432", "10.0.0.7:80", "10.0.0.8:80", "svc/db\nsvc/web/\n2\n")
 }
 

@@ -10,6 +10,18 @@
 // same all the time. Take reads the changes after each page, because the cluster's log would not
 // keep them during a long read.
 //
+// A listing with a separator skips the keys inside the folders. If one of those is deleted during a
+// listing of several pages, it reads them all. The length of a collection, and the value of a
+// string in chunks that keeps changing, may be newer than the snapshot.
+//
+// With keys of 16 bytes and values of 32, from one node on the same Linux machine with 2 cores, the
+// peak memory (RSS) was:
+//
+//	                                        1 million keys   10 million keys
+//	raftcask list                           66 MiB           65 MiB
+//	raftcask export - --format jsonl        69 MiB           73 MiB
+//	the same, with 2 million changes        103 MiB
+//
 // Files: details.go reads what a page lacks, changes.go follows the changes, and spool.go keeps
 // pages and changes on disk, and merges them.
 package snapshot

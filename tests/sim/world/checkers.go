@@ -42,7 +42,7 @@ var (
 	rightRefusals  = newChecker("refusals", "A node refuses a valid command only for these causes")
 	leavesNothing  = newChecker("rest", "A client that leaves keeps no place in any queue")
 	wholeOrder     = newChecker("whole order", linearizable)
-	onlyOnce       = newChecker("only once", "Once a request with `ONCE` has its answer, no [late copy](../exactly-once.md#late-copies) takes effect.")
+	onlyOnce       = newChecker("only once", "Once you have an answer for a number, no copy with that number or a lower one takes effect.")
 	staysExpired   = newChecker("stays expired", "A key or field that you have found expired never comes back.")
 	unknownIsOver  = newChecker("unknown is final", "may have been applied, but will not be applied later")
 	sameSettings   = newChecker("settings", "They survive failovers, restarts and backups")
@@ -96,16 +96,16 @@ var (
 	workerGoesOn   = newChecker("worker goes on", "a node holds commands while it has no leader")
 	waiterWakes    = newChecker("waiter wakes", healthyMajority)
 	ownWrites      = newChecker("own writes", "At one node, you never read older data than it has reported to anybody")
-	sdkFailsOver   = newChecker("SDK fails over", "The SDK fails over as fast as a plain client.")
+	sdkFailsOver   = newChecker("SDK fails over", "It fails over as fast as a plain Redis client.")
 )
 
 const healthyMajority = "A healthy majority serves, whatever the other nodes do."
 
-const livingHolder = "You keep it while your renewals reach a node of the majority."
+const livingHolder = "You keep a lock or lease while your renewals reach a node of the majority."
 
 // The checkers of the scrub, of backups and of disaster recovery.
 var (
-	scrubFinds       = newChecker("scrub finds", "A daily scrub also finds damage in sealed segments that nobody reads.")
+	scrubFinds       = newChecker("scrub finds", "A daily scrub also finds damage in the log's closed files, even if nobody reads them.")
 	soundDisk        = newChecker("sound disk", "never on a sound disk")
 	wholeBackup      = newChecker("whole backup", "is on disk, has every write that was acknowledged before it began, and restores exactly.")
 	continuousBackup = newChecker("continuous backup", "A continuous backup survives any outage, and restores exactly each moment that it lists.")
@@ -123,7 +123,7 @@ var (
 // The checkers of overload, and of a cluster without faults.
 var (
 	othersGoOn = newChecker("overload slows nobody else", "Overload slows those who cause it. It ends no lock, and causes no election and no `UNKNOWN`")
-	keepsUp    = newChecker("follower keeps up", "It keeps up if its link and disk have the bandwidth, however long a sync takes")
+	keepsUp    = newChecker("follower keeps up", "A slow follower keeps up if its link and disk have the bandwidth, however long an fsync takes")
 	zoneLeads  = newChecker("preferred zone leads", "moves to a healthy voter of your preferred zone")
 	getsOut    = newChecker("gets out of a full memory", "At the memory limit, you can still consume jobs and delete keys, which frees memory.")
 	staysCalm  = newChecker("calm elects nobody", "Without faults, the leader stays")
@@ -133,7 +133,7 @@ var (
 var (
 	slowKeepsLocks = newChecker("slow disks keep locks", "Give a lock four times as long to live as your slowest fsync takes")
 	slowAnswers    = newChecker("slow disks answer", "If all nodes are slow, it stays, and commands wait")
-	slowHandsOver  = newChecker("slow leader hands over", "It hands over if a majority is much faster.")
+	slowHandsOver  = newChecker("slow leader hands over", "It hands over if its fsyncs keep taking over four times as long as those of a majority, plus 25 ms.")
 	slowElects     = newChecker("slow disks elect", healthyMajority)
 )
 
@@ -154,4 +154,4 @@ var (
 	outlivesZone = newChecker("outlives a zone", zonePromise)
 )
 
-const zonePromise = "The cluster goes on: if other zones have enough members, no zone keeps half of the votes"
+const zonePromise = "If other zones have enough members, no zone keeps half of the votes"

@@ -19,7 +19,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// These times are those of docs/leases.md, under "Outages".
+// These times are those of docs/reference/failures.md, under "Leases".
 const (
 	countedStall = 400 * time.Millisecond // of a stall, this much may count
 	leaseGrace   = 2 * time.Second        // a lease that is due after a stall or an election gets this much more
@@ -27,7 +27,7 @@ const (
 	stallCommits, graceCommits = 2, 2
 )
 
-// renewalGrace has, by API, how much longer than its TTL a renewed lease lasts (docs/leases.md).
+// renewalGrace has, by API, how much longer than its TTL a renewed lease lasts.
 var renewalGrace = map[string]time.Duration{"etcd": 1200 * time.Millisecond}
 
 // commitBefore returns the time of a commit by which the lease clock may go at a moment. That time
