@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -104,6 +105,26 @@ func TestManualNamesTheServersOfTheNetwork(t *testing.T) {
 			if !strings.Contains(code, want) {
 				t.Errorf("the settings for %s lack %s: %v", l.name, want, err)
 			}
+		}
+	}
+}
+
+// The manual prints each library's settings twice, so a change could reach only one of the copies.
+func TestListingsForHAProxyDifferOnlyInLinesWithItsAddress(t *testing.T) {
+	t.Chdir("..")
+	for _, l := range libraries {
+		direct, err1 := viaSentinels.listing(l)
+		proxied, err2 := viaHAProxy.listing(l)
+		if err := errors.Join(err1, err2); err != nil {
+			t.Fatal(err)
+		}
+		want, got := strings.Split(direct, "\n"), strings.Split(proxied, "\n")
+		if l.name == "Sidekiq" { // it has no Sentinels behind HAProxy
+			want = slices.DeleteFunc(want, func(line string) bool { return strings.HasPrefix(line, "nodes = ") })
+		}
+		agree := func(direct, proxied string) bool { return direct == proxied || strings.Contains(proxied, "10.0.0.10") }
+		if !slices.EqualFunc(want, got, agree) {
+			t.Errorf("the listings for %s differ:\n%s\n%s", l.name, direct, proxied)
 		}
 	}
 }

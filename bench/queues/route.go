@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/raftcask/raftcask/internal/rig"
 	"github.com/raftcask/raftcask/internal/rig/checklist"
 )
 
@@ -29,21 +28,27 @@ var timeouts = []time.Duration{
 
 // settings returns the code that connects a library.
 func (r route) settings(l library) (string, error) {
-	code, err := printed("queues.md", "(?s)\n### "+l.name+" .*?```\\w+\n(.*?)```")
-	if err == nil && l.name == "Celery" {
-		var chords string
-		chords, err = printed("queues.md", "(?s)\n#### If you use chords\n.*?```python\n(.*?)```")
-		code += chords
-	}
-	if err != nil || r == viaSentinels {
-		return code, err
-	}
-	diff, err := printed("queues.md", "(?s)\n### Behind a load balancer\n.*?```diff\n(.*?)```")
+	code, err := r.listing(l)
 	if err != nil {
 		return "", err
 	}
-	code, err = rig.ApplyDiff(code, diff, l.name)
-	return strings.ReplaceAll(code, "10.0.0.10", proxyHost.IP()), err
+	if l.name == "Celery" {
+		chords, err := os.ReadFile("../deploy/clients/celery_chords.py")
+		if err != nil {
+			return "", err
+		}
+		code += string(chords)
+	}
+	return strings.ReplaceAll(code, "10.0.0.10", proxyHost.IP()), nil
+}
+
+// listing returns a library's settings as the manual prints them.
+func (r route) listing(l library) (string, error) {
+	page := "queues.md"
+	if r == viaHAProxy {
+		page = "load-balancer.md"
+	}
+	return printed(page, "(?s)\n###? "+l.name+" .*?```\\w+\n(.*?)```")
 }
 
 // proxyConfig returns the manual's configuration of HAProxy, for nodes with TLS.
@@ -59,7 +64,7 @@ func printedUsers() (users []string, err error) {
 		if err != nil {
 			return nil, err
 		}
-		users = append(users, strings.Replace(user, "PASSWORD", checklist.Password, 1))
+		users = append(users, strings.Replace(user, "$(cat jobs.password)", checklist.Password, 1))
 	}
 	return users, nil
 }

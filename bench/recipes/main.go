@@ -1,6 +1,7 @@
 // Command recipes runs the client set-ups of the manual side by side, on the checklist's cluster,
 // while that gets TLS, while its nodes fail, and while it gets a new certificate authority. It
-// fails if a client does not write or listen for 15 s. It needs root.
+// fails if a client does not write or listen for 15 s. It needs root. The libraries of Python, Ruby
+// and PHP, and HAProxy, are those of Debian 13. Each node in turn becomes the leader and fails.
 //
 //	make test-recipes                  # from the root of the repository
 //	make test-recipes RECIPES=-write   # also puts the pauses into docs/clients.md

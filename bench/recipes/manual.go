@@ -13,9 +13,10 @@ import (
 )
 
 const (
-	clientsPage = "clients.md"
-	tableBegin  = "<!-- made by make test-recipes -->\n"
-	tableEnd    = "<!-- end -->"
+	clientsPage     = "clients.md"
+	subscribersPage = "collections.md" // it has a section under the heading of each recipe that subscribes
+	tableBegin      = "<!-- made by make test-recipes -->\n"
+	tableEnd        = "<!-- end -->"
 )
 
 var (
@@ -30,7 +31,7 @@ type manual string
 // code has the blocks of a recipe's section.
 type code struct {
 	Setup string // the first block; for TLS, with the second one in place of its marked line
-	Usage string // the third block, if any: a subscriber, or the variables for Consul's client
+	Usage string // a subscriber, or else the third block, if any: the variables for Consul's client
 }
 
 // section returns the text between a heading and the next one.
@@ -63,7 +64,23 @@ func (m manual) code(r recipe, secure bool) (code, error) {
 	if len(blocks) > 2 {
 		c.Usage = blocks[2][1]
 	}
-	return c, nil
+	if r.subscribes {
+		c.Usage, err = m.subscriber(r)
+	}
+	return c, err
+}
+
+// subscriber returns the loop that keeps a recipe's client subscribed.
+func (m manual) subscriber(r recipe) (string, error) {
+	section, err := m.section(subscribersPage, r.heading)
+	if err != nil {
+		return "", err
+	}
+	block := codeBlock.FindStringSubmatch(section)
+	if block == nil {
+		return "", fmt.Errorf("%s: %q has no code", subscribersPage, r.heading)
+	}
+	return block[1], nil
 }
 
 func (m manual) writeTable(table string) error {

@@ -23,18 +23,19 @@ type recipe struct {
 	page, heading string
 	// interpreter runs the script. Both are empty for the clients in Go, which share one program.
 	interpreter, script string
+	subscribes          bool // subscribersPage has its loop
 }
 
 var recipes = []recipe{
-	{"python", "redis-py", clientsPage, "Python with redis-py", "/usr/bin/python3", "client.py"},
-	{"ruby", "redis-rb", clientsPage, "Ruby with redis-rb", "ruby", "client.rb"},
-	{"php", "phpredis", clientsPage, "PHP with phpredis", "php", "client.php"},
-	{"goredis", "go-redis", clientsPage, "Go with go-redis", "", ""},
-	{"rueidis", "rueidis", clientsPage, "Go with rueidis", "", ""},
-	{"sdk", "Go SDK", clientsPage, "Go with raftcask's SDK", "", ""},
-	{"haproxy", "HAProxy, with go-redis", clientsPage, "Load balancer: HAProxy", "", ""},
-	{"consul", "HAProxy, with Consul's client", "from-consul.md", "Connect through HAProxy", "", ""},
-	{"etcd", "etcd's client", "from-etcd.md", "Connect with etcd's Go client", "", ""},
+	{"python", "redis-py", clientsPage, "Python with redis-py", "/usr/bin/python3", "client.py", true},
+	{"ruby", "redis-rb", clientsPage, "Ruby with redis-rb", "ruby", "client.rb", true},
+	{"php", "phpredis", clientsPage, "PHP with phpredis", "php", "client.php", true},
+	{"goredis", "go-redis", clientsPage, "Go with go-redis", "", "", true},
+	{"rueidis", "rueidis", clientsPage, "Go with rueidis", "", "", true},
+	{"sdk", "Go SDK", clientsPage, "Go with raftcask's SDK", "", "", false},
+	{"haproxy", "HAProxy, with go-redis", clientsPage, "Load balancer: HAProxy", "", "", false},
+	{"consul", "HAProxy, with Consul's client", "from-consul.md", "Connect through HAProxy", "", "", false},
+	{"etcd", "etcd's client", "from-etcd.md", "Connect with etcd's Go client", "", "", false},
 }
 
 const (

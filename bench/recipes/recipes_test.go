@@ -34,6 +34,18 @@ func TestEachSetUpShowsTLSAndIsMeasuredOrSaysSo(t *testing.T) {
 	}
 }
 
+func TestManualHasTheCodeOfEachRecipe(t *testing.T) {
+	printed, err := readRecipes("../../docs", true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, r := range recipes {
+		if usage := printed[r.name].Usage; r.subscribes && !strings.Contains(usage, "news") {
+			t.Errorf("the subscriber of %s does not name its channel:\n%s", r.title, usage)
+		}
+	}
+}
+
 func TestLongPauseFailsOnlyItsOwnFault(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		a := &application{pauses: map[string][]time.Duration{}}

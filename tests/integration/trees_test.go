@@ -141,7 +141,7 @@ func TestWaitersAndEventsStayInTheirDatabase(t *testing.T) {
 func TestCollectionsPageWorks(t *testing.T) {
 	t.Parallel()
 	harness.Need(t, "redis-cli", "--version")
-	c := harness.StartCluster(t, 1)
+	c := harness.StartCluster(t, 3)
 	wantInOrder(t, harness.RunPage(t, "collections.md", c.Nodes...), "2\nresize:17\n2\n1\nhash\n", "\n-1\n1\n", "OK\n1\n", "db2:keys=1")
 }
 

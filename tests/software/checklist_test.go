@@ -56,7 +56,7 @@ func printedUser(t *testing.T, name string) []string {
 	page, err := os.ReadFile("../../docs/queues.md")
 	mustSucceed(t, err)
 	command := strings.Replace(strings.Join(checklist.CreateUser(), " "), checklist.User+" reset", name, 1)
-	printed := strings.Replace(command, checklist.Password, "PASSWORD", 1)
+	printed := strings.Replace(command, checklist.Password, "$(cat jobs.password)", 1)
 	added := regexp.MustCompile(regexp.QuoteMeta(printed) + "(.*)").FindSubmatch(page)
 	if added == nil {
 		t.Fatalf("docs/queues.md lacks %s", printed)

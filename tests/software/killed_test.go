@@ -66,7 +66,11 @@ func TestJobsOfKilledWorkersRunAgainWithThePrintedSettings(t *testing.T) {
 func (p queueProgram) withPrintedRecovery(t *testing.T, sentinels []string) queueProgram {
 	t.Helper()
 	path := printedSettings(t, "queues.md", p.name, sentinels)
-	appendPrinted(t, path, p.name+":")
+	if p.name == "Sidekiq" {
+		appendFile(t, path, samples+"sidekiq_reliable_fetch.rb")
+	} else {
+		appendFile(t, path, printedSettings(t, "queues.md", p.name+":", nil))
+	}
 	return p.withSettings(path)
 }
 

@@ -69,7 +69,7 @@ func TestBusyWorkersLoseNoJobWhenTheirNodeIsKilled(t *testing.T) {
 	f.killLeadersDuringBacklogs(c, f.queues[1:2], busyKinds)
 }
 
-// TestCeleryWithoutChordsNeedsOnlyItsShortSettings leaves out the code under "If you use chords".
+// TestCeleryWithoutChordsNeedsOnlyItsShortSettings leaves out the code for chords.
 func TestCeleryWithoutChordsNeedsOnlyItsShortSettings(t *testing.T) {
 	t.Parallel()
 	c := startChecklistCluster(t)
@@ -107,13 +107,13 @@ func (f *fleet) killLeadersDuringBacklogs(c *checklistCluster, celery []*queueRu
 }
 
 // TestEarlierVersionsRunTheirJobsAcrossAFailover uses the libraries of Debian 12, with the changes
-// that docs/queues.md has for them.
+// that docs/reference/software.md has for them.
 func TestEarlierVersionsRunTheirJobsAcrossAFailover(t *testing.T) {
 	t.Parallel()
 	c := startChecklistCluster(t)
 	f := &fleet{t: t}
 	f.own, _ = c.findRoles()
-	diff, err := os.ReadFile(printedSettings(t, "queues.md", "Earlier", nil))
+	diff, err := os.ReadFile(printedSettings(t, "reference/software.md", "Earlier", nil))
 	mustSucceed(t, err)
 	for _, p := range queuePrograms {
 		path := p.wholeSettings(t, c.addrs)
@@ -155,16 +155,19 @@ func (p queueProgram) wholeSettings(t *testing.T, sentinels []string) string {
 	t.Helper()
 	path := printedSettings(t, "queues.md", p.name, sentinels)
 	if p.name == "Celery" {
-		appendPrinted(t, path, "If you use chords")
+		appendFile(t, path, samples+"celery_chords.py")
 	}
 	return path
 }
 
-// appendPrinted adds the code under a heading of docs/queues.md to a file.
-func appendPrinted(t *testing.T, path, heading string) {
+// samples is the directory of the code that docs/queues.md links to.
+const samples = "../../deploy/clients/"
+
+// appendFile adds the code in the file at source to the settings at path.
+func appendFile(t *testing.T, path, source string) {
 	t.Helper()
 	settings, err1 := os.ReadFile(path)
-	more, err2 := os.ReadFile(printedSettings(t, "queues.md", heading, nil))
+	more, err2 := os.ReadFile(source)
 	mustSucceed(t, errors.Join(err1, err2))
 	mustSucceed(t, os.WriteFile(path, slices.Concat(settings, more), 0o600))
 }

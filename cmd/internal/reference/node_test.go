@@ -103,7 +103,7 @@ var ofOneNode = map[string]string{"maxclients": "max-clients", "maxmemory": "max
 // storedOfRedis describes the stored settings that have no flag of their name.
 var storedOfRedis = map[string]string{
 	"timeout":                 "The same as `idle-timeout`, in seconds.",
-	"notify-keyspace-events":  "Which [keyspace events](../pubsub.md#keyspace-notifications) there are.",
+	"notify-keyspace-events":  "Which [keyspace events](../collections.md#keyspace-notifications) there are.",
 	"tracking-table-max-keys": "How many keys each node tracks for `CLIENT TRACKING`; with 0, only their memory is limited. It starts at %s.",
 	"slowlog-log-slower-than": "A command that takes longer, in microseconds, goes into `SLOWLOG`; -1 switches that off. It starts at %s.",
 	"slowlog-max-len":         "How many commands each node's `SLOWLOG` keeps. It starts at %s.",

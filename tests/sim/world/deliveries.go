@@ -156,7 +156,8 @@ func (w *workers) mayRepeat(arrivals []workload.Arrival) bool {
 	})
 }
 
-// returnDelay is the most that slow disks add to the return of a job. docs/queues.md has the factors.
+// returnDelay is the most that slow disks add to the return of a job. The leader counts the age
+// of a job in sweeps, and each sweep may wait for commits.
 func (w *world) returnDelay() time.Duration {
 	const sweeps, commitsPerSweep, syncsPerCommit = 12, 2, 2
 	var slowest time.Duration
