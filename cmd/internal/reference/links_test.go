@@ -20,7 +20,7 @@ var (
 	heading = regexp.MustCompile(`(?m)^#+ +(.*?) *$`)
 	target  = regexp.MustCompile(`\]\([^)]*\)`)
 	cited   = regexp.MustCompile("`(\\w[\\w/-]*\\.go)`")
-	pointer = regexp.MustCompile(`\b((?:docs|deploy)/[\w/-]+\.md(?:#[\w-]+)?)`)
+	pointer = regexp.MustCompile(`\b((?:docs|deploy|cluster/design|bitcask/design|internal/command/design)/[\w/-]+\.md(?:#[\w-]+)?)`)
 )
 
 func TestLinksLeadSomewhere(t *testing.T) {
@@ -61,8 +61,12 @@ func TestCitedSourceFilesExist(t *testing.T) {
 		}
 		for _, match := range cited.FindAllStringSubmatch(withoutBlocks(t, page), -1) {
 			name, folder := match[1], ""
-			if path.Base(page) == "DESIGN.md" && !strings.Contains(name, "/") {
-				folder = path.Dir(page) + "/"
+			switch dir := path.Dir(page); {
+			case strings.Contains(name, "/"):
+			case path.Base(page) == "DESIGN.md":
+				folder = dir + "/"
+			case path.Base(dir) == "design":
+				folder = path.Dir(dir) + "/"
 			}
 			isCited := func(file string) bool {
 				return strings.HasPrefix(file, folder) && strings.HasSuffix("/"+file, "/"+name)
