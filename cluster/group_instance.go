@@ -104,6 +104,7 @@ func (g *Group) newInstance() (*raftInstance, error) {
 	s.transport = saferaft.NewTransport(saferaft.NewStream(g.cfg.StreamLayer(), g.nodeID, g.addrs), g.addrs, g.watch, g.timeouts, log, &g.counters.Sent, replicas{g}, g.logs)
 	s.transport.CountVote, s.transport.GiveVote, s.transport.DamagedSnapshot = s.countVote, g.watermarks.mayVoteFor, g.damage.suspectSnapshot
 	s.transport.SendSnapshot, s.transport.LeaderChanges = s.sendSnapshot, &g.LeaderChanges
+	s.transport.TrafficBytes = g.cfg.TrafficBytes
 	var r *raft.Raft
 	err := saferaft.WithoutPanic(func() (err error) { // raft panics if it cannot read a log entry
 		r, err = raft.NewRaft(raftConfig(g.nodeID, g.cfg.Timing.Heartbeat, notify, saferaft.NewLeaseLogger(log, g.timeouts)), &haltingFSM{FSM: machine, instance: s}, raftLog{g.logs, s}, raftVotes{g.stable, s}, raftSnapshots{s.snapshots, s}, s.transport)

@@ -15,6 +15,16 @@ func (p *Peer) Traffic(id string) (sent, received uint64) {
 	return 0, 0
 }
 
+// TrafficBytes returns how many bytes this node has sent to all nodes and received from them.
+func (p *Peer) TrafficBytes() (total uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, t := range p.traffic {
+		total += t.sent.Load() + t.received.Load()
+	}
+	return total
+}
+
 // countFor makes a connection count towards a node. No other goroutine may read or write yet.
 func (c *ownedConn) countFor(id string) {
 	p := c.peer

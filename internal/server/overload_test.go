@@ -242,6 +242,40 @@ func TestPlainClientsBeyondTheCapacityGetNoUnknown(t *testing.T) {
 	}
 }
 
+// On an idle link, the first value arrives before any heartbeat has been slow.
+func TestSuddenBurstOfLargeWritesCausesNoElection(t *testing.T) {
+	t.Parallel()
+	const bytes, linkBytes = 1_000_000, 1_850_000 // a value needs longer than the usual timeout
+	for name, at := range map[string][]int{       // indexes of rack.roles
+		"at the leader":     {0},
+		"at a follower":     {1},
+		"at both followers": {1, 2},
+		"at all nodes":      {0, 1, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRack(t, 3, forBulk, func(r *rack) {
+				r.narrowLinks(40*time.Millisecond, linkBytes)
+				roles, until := r.roles(), time.Now().Add(3*time.Second)
+				term := roles[0].node().Group().LeaderTerm()
+				bulk := make([]writer, 6)
+				var all sync.WaitGroup
+				for i := range bulk {
+					all.Go(func() { bulk[i].run(roles[at[i%len(at)]], fmt.Sprint("bulk", i), bytes, 0, until) })
+				}
+				all.Wait()
+				for _, w := range bulk {
+					if len(w.errors) > 0 {
+						t.Errorf("a writer got %q", w.errors)
+					}
+				}
+				if roles[0].node().Group().LeaderTerm() != term {
+					t.Error("the cluster has lost its leader")
+				}
+			})
+		})
+	}
+}
+
 func TestClientsOfEtcdAndConsulBeyondTheCapacityGetNoUnknown(t *testing.T) {
 	t.Parallel()
 	const writers, bytes, linkBytes = 300, 64 << 10, 1_000_000

@@ -66,13 +66,16 @@ func (t *Transport) sendHeartbeat(id raft.ServerID, target raft.ServerAddress, r
 			t.timeouts.noteHeartbeat(time.Since(h.sent))
 		}
 	})
-	if p.silence() < t.timeouts.extra() {
-		resp.Term, resp.Success = req.Term, true
-		return nil
+	for p.silence() >= t.timeouts.extra() {
+		select {
+		case <-h.done:
+			*resp = h.resp
+			return h.err
+		case <-time.After(t.timeouts.usual / 10): // the timeout may have grown
+		}
 	}
-	<-h.done
-	*resp = h.resp
-	return h.err
+	resp.Term, resp.Success = req.Term, true
+	return nil
 }
 
 // send sends a heartbeat and returns it. If an earlier heartbeat is not answered yet, send returns

@@ -115,6 +115,9 @@ func (t *Transport) WatchSilence(ctx context.Context, r *raft.Raft, log *slog.Lo
 		calm := state == raft.Leader || (state == raft.Follower && time.Since(contact) < t.timeouts.usual/4)
 		pause = untilLook(calm && t.timeouts.usual >= 10*calmLook)
 		t.timeouts.Tick(pause)
+		if t.TrafficBytes != nil {
+			t.timeouts.noteTraffic(t.TrafficBytes())
+		}
 		if term == lastTerm && contact.After(last) {
 			t.timeouts.Note(watch.looked.Sub(last)) // the leader was silent for at least this long
 		}

@@ -11,7 +11,9 @@ import (
 // election only adds to the load. So if signs of life were late recently, this node waits
 // delayFactor times as long as the longest delay, whatever caused it.
 //
-// The price: on a busy machine, it takes longer to replace a dead leader.
+// After a burst of traffic, a node waits as long as it ever does, until it knows the new delays.
+//
+// The price: on a busy machine, or just after a burst, it takes longer to replace a silent leader.
 //
 // A follower that is asked for its vote returns to the usual time, because then another node has
 // lost the leader too. A leader that steps down without a successor shortens the followers' wait in
@@ -25,6 +27,8 @@ type Timeouts struct {
 	woke    time.Time        // when a tick last came late
 	sync    time.Duration    // see SetPace
 	trip    time.Duration
+	traffic traffic
+	burst   time.Time // when the traffic last was a burst
 }
 
 const (
@@ -60,12 +64,26 @@ func (p *Timeouts) noteHeartbeat(took time.Duration) {
 	p.Note(took + min(waited, longestPause))
 }
 
+// noteTraffic takes the number of all bytes that this node has exchanged with the others so far.
+func (p *Timeouts) noteTraffic(totalBytes uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.turnLocked()
+	if p.traffic.isBurst(totalBytes, p.usual) {
+		p.burst = time.Now()
+	}
+}
+
 // Now returns how long to wait for a sign of life.
 func (p *Timeouts) Now() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.turnLocked()
-	return min(max(delayFactor*max(p.longest[0], p.longest[1]), p.usual), maxTimeoutFactor*p.usual)
+	most := maxTimeoutFactor * p.usual
+	if time.Since(p.burst) < most {
+		return most
+	}
+	return min(max(delayFactor*max(p.longest[0], p.longest[1]), p.usual), most)
 }
 
 // SetPace tells how long a sync and a round trip usually take among the nodes that an election
@@ -119,7 +137,9 @@ func (p *Timeouts) turnLocked() {
 	switch age := time.Since(p.began); {
 	case age > 2*delayPeriod:
 		p.longest, p.began = [2]time.Duration{}, time.Now()
+		p.traffic.heaviest = [2]uint64{}
 	case age > delayPeriod:
 		p.longest, p.began = [2]time.Duration{0, p.longest[0]}, time.Now()
+		p.traffic.heaviest = [2]uint64{0, p.traffic.heaviest[0]}
 	}
 }

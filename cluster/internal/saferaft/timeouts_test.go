@@ -36,6 +36,38 @@ func TestTimeoutsFollowTheDelays(t *testing.T) {
 	})
 }
 
+func TestOnlyABurstOfTrafficLengthensTheTimeout(t *testing.T) {
+	const usual, most, tick = 500 * time.Millisecond, 2 * time.Second, 50 * time.Millisecond
+	vtime.Test(t, func(t *testing.T) {
+		p, total := NewTimeouts(usual), uint64(0)
+		for _, c := range []struct {
+			what         string
+			bytesPerTick uint64
+			lasts, want  time.Duration
+		}{
+			{"an idle cluster", 500, time.Minute, usual},
+			{"the start of a load", 100_000, tick, most},
+			{"the same load, soon afterwards", 100_000, 4 * time.Second, usual},
+			{"the same load for long", 100_000, time.Minute, usual},
+			{"a little more", 110_000, time.Second, usual},
+			{"twice as much", 220_000, time.Second, most},
+			{"a short pause", 0, 10 * time.Second, usual},
+			{"the load that is still known", 220_000, time.Second, usual},
+			{"a long pause", 0, time.Minute, usual},
+			{"the load that is forgotten", 220_000, tick, most},
+		} {
+			for range c.lasts / tick {
+				time.Sleep(tick)
+				total += c.bytesPerTick
+				p.noteTraffic(total)
+			}
+			if got := p.Now(); got != c.want {
+				t.Errorf("after %s: %s, want %s", c.what, got, c.want)
+			}
+		}
+	})
+}
+
 func TestLeaderOnALinkThatFillsWaitsLongerButADistantOneDoesNot(t *testing.T) {
 	const ms = time.Millisecond
 	for _, c := range []struct{ trip, took, want time.Duration }{

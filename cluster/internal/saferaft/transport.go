@@ -79,6 +79,10 @@ type Transport struct {
 	// before raft starts.
 	LeaderChanges *leaderchange.Signal
 
+	// TrafficBytes, if it is set, returns how much this node has sent to the others and received from
+	// them, on all connections. Set it before WatchSilence.
+	TrafficBytes func() uint64
+
 	timeouts *Timeouts
 	pulses   pulses
 	commits  commits
