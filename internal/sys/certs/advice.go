@@ -20,7 +20,7 @@ func Advice(err error, cfg *tls.Config) string {
 		cfg = new(tls.Config) // a custom dialer may use TLS all the same
 	}
 	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
-		return "this port has no TLS: connect without --tls, --tls-ca and rediss:// (Options.TLS), or give the node --tls-cert"
+		return "this port has no TLS: connect without --tls and rediss:// (Options.TLS), and with --tls-ca= if RAFTCASK_TLS_CA or ~/.raftcask names an authority; or give the node --tls-cert"
 	}
 	if errors.Is(err, ErrRevoked) {
 		return "give the node a new --tls-cert"
