@@ -34,6 +34,24 @@ func (n *Node) checkAlone() error {
 		ErrIdentity, n.cfg.Dir, strings.Join(names, ", "), joinFlag(others))
 }
 
+// WarnIfNotAlone is checkAlone for a node that may be running. It cannot read the members from the
+// store, and the address book also has nodes that are no members, so it only warns.
+func (cfg Config) WarnIfNotAlone(dir string) {
+	book := gossip.NewBook("")
+	if !cfg.Alone || book.Load(cfg.Host.Disk(), dir) != nil { // a start reports an unreadable book
+		return
+	}
+	var others []gossip.Member
+	for _, id := range book.IDs() {
+		if m := book.Get(id); !m.Removed {
+			others = append(others, m)
+		}
+	}
+	if len(others) > 0 {
+		cfg.Logger.Warn("this node has run beside others; if they are members of its cluster, it starts only with " + joinFlag(others))
+	}
+}
+
 // refuseNewcomer tells a node that this leader stands alone, and logs that once.
 func (m *membership) refuseNewcomer(ctx context.Context, node gossip.Member) error {
 	reason := standsAlone(m.self, m.group.addrs.Alive())

@@ -2,6 +2,7 @@ package integration
 
 import (
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -52,8 +53,12 @@ func TestFirstNodeOfRelease012GetsJoinAtItsUpgrade(t *testing.T) {
 	c.WaitReady()
 	c.MustWrite("k", 10, c.Nodes...)
 
-	first.Stop()
 	first.Program = ""
+	check := harness.RunCLI(t, time.Minute, "serve", "--data", first.Data, "--check")
+	if !strings.Contains(check.Stderr, "it starts only with --join "+second.Gossip) {
+		t.Errorf("before the node is stopped, the check must name the --join that it needs: %v", check)
+	}
+	first.Stop()
 	first.Start()
 	if code, err := first.Wait(time.Minute); code != 1 || err != nil {
 		t.Fatalf("without --join, the node has ended with %d, %v", code, err)
