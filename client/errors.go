@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/raftcask/raftcask/client/internal/handover"
 )
 
 // Callers can branch on these errors with errors.Is.
@@ -71,7 +73,7 @@ type NotAppliedError struct {
 // Error says that nothing was applied, how long the client tried, and why it failed.
 func (e *NotAppliedError) Error() string {
 	advice := "; it is safe to try again"
-	if errors.Is(e.Cause, ErrClosed) || isTLS(e.Cause) {
+	if errors.Is(e.Cause, ErrClosed) || handover.IsMistake(e.Cause) {
 		advice = ""
 	}
 	effort := efforts(e.Attempts, e.Elapsed)
@@ -94,7 +96,7 @@ type UnavailableError struct {
 
 // Error says how long the read was tried and why it failed.
 func (e *UnavailableError) Error() string {
-	advice := "; check that a majority of the nodes is up and reachable"
+	advice := "; check that a majority of the nodes is up and reachable, and that the client has the addresses of all nodes"
 	switch {
 	case errors.Is(e.Cause, errProtocol):
 		advice = "; connect to the address that the nodes have as --resp-addr"

@@ -33,7 +33,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 		{&NotAppliedError{"FLUSHALL", 0, 0, broken}, "client: FLUSHALL was not applied: gave up before the first try: EOF; it is safe to try again"},
 		{
 			&UnavailableError{`GET "k"`, 1, time.Second, broken},
-			`client: GET "k" was not answered: gave up after 1 try in 1s: EOF; check that a majority of the nodes is up and reachable`,
+			`client: GET "k" was not answered: gave up after 1 try in 1s: EOF; check that a majority of the nodes is up and reachable, and that the client has the addresses of all nodes`,
 		},
 		{&ServerError{`GET "k"`, "WRONGTYPE no"}, `client: GET "k": WRONGTYPE no`},
 	} {

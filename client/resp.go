@@ -7,6 +7,8 @@ import (
 	"io"
 	"slices"
 	"strconv"
+
+	"github.com/raftcask/raftcask/client/internal/handover"
 )
 
 // appendCommand appends a command as an array of bulk strings.
@@ -45,7 +47,7 @@ func (e errorReply) Error() string { return string(e) }
 
 // errProtocol means that the server does not speak the Redis protocol. For example, the address may
 // be that of a web server.
-var errProtocol = errors.New("this is not a Redis port")
+var errProtocol error = &handover.MistakeError{Cause: errors.New("this is not a Redis port")}
 
 const (
 	maxBulk  = 1 << 30  // bytes; no value of a node is larger

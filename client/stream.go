@@ -10,6 +10,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"github.com/raftcask/raftcask/client/internal/handover"
 )
 
 // XAdd appends an entry to a stream, and returns its id. The entry must have a field.
@@ -98,7 +100,7 @@ func refusedWith(err error, code string) bool {
 // passes reports whether an error may go away by itself.
 func passes(err error) bool {
 	outage := errors.Is(err, ErrUnavailable) || errors.Is(err, ErrNotApplied) || errors.Is(err, ErrOutcomeUnknown)
-	lasting := errors.Is(err, ErrClosed) || errors.Is(err, ErrOtherCluster) || isTLS(err)
+	lasting := errors.Is(err, ErrClosed) || errors.Is(err, ErrOtherCluster) || handover.IsMistake(err)
 	return outage && !lasting
 }
 

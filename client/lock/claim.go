@@ -61,7 +61,7 @@ func (c *claim) acquire(ctx context.Context, m manner) (token int64, until time.
 		switch {
 		case waited && isOutOfMemory(err): // a standby must still be there when memory is free again
 			w.wait(ctx, w.nextPause())
-		case err != nil && !passes(err):
+		case err != nil && !passes(err), !waited && handover.IsMistake(err):
 			return 0, until, fmt.Errorf("lock: take %q: %w", c.name, err)
 		case err != nil:
 			w.wait(ctx, w.nextPause())
