@@ -64,7 +64,7 @@ func TestInspectShowsWhichGenerationHasTheFlushedKeys(t *testing.T) {
 	for _, match := range regexp.MustCompile(`moment +revision (\d+) at \S+ has (\d+) key`).FindAllStringSubmatch(shown, -1) {
 		revisions, counts = append(revisions, match[1]), append(counts, match[2])
 	}
-	if !slices.Equal(counts, []string{"20", "21", "1", "0"}) || !strings.Contains(shown, "keys     0 in the last whole copy") {
+	if !slices.Equal(counts, []string{"20", "21", "1", "0"}) || !strings.Contains(shown, "keys     0 in the last generation") {
 		t.Fatalf("inspect shows:\n%s", shown)
 	}
 	mustSay(t, 0, "lists the earlier generations, and --until selects one", "restore", dir, filepath.Join(c.Dir, "empty"))

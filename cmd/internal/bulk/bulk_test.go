@@ -365,7 +365,7 @@ func TestSummariesCountEachKindOfProblem(t *testing.T) {
 func TestVerifyCanDemandAllNodes(t *testing.T) {
 	down := rig.FreeAddr(t)
 	c, dir := newCluster(t), t.TempDir()
-	if code, _, stderr := c.output(t.Context(), "verify", dir, "--addr", down); code != cli.ExitDone || !strings.Contains(stderr, "left out") {
+	if code, _, stderr := c.output(t.Context(), "verify", dir, "--addr", down); code != cli.ExitDone || !strings.Contains(stderr, "is not checked") {
 		t.Errorf("exit code %d, %s", code, stderr)
 	}
 	if code, _, stderr := c.output(t.Context(), "verify", dir, "--addr", down, "--all-nodes"); code != cli.ExitFailed || !strings.Contains(stderr, down) {

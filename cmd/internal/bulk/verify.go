@@ -108,7 +108,7 @@ func running(ctx context.Context, addrs []string, stderr io.Writer) []string {
 		return addrs // they may come back
 	}
 	for _, err := range dead {
-		cli.Say(stderr, "left out: %v", err) // err contains the address
+		cli.Say(stderr, "a node does not answer, and is not checked: %v", err) // err contains the address
 	}
 	return found
 }
