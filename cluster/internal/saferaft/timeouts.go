@@ -11,7 +11,7 @@ import (
 // election only adds to the load. So if signs of life were late recently, this node waits
 // delayFactor times as long as the longest delay, whatever caused it.
 //
-// After a burst of traffic, a node waits as long as it ever does, until it knows the new delays.
+// After a burst of traffic, a node also waits longer, until it knows the new delays.
 //
 // The price: on a busy machine, or just after a burst, it takes longer to replace a silent leader.
 //
@@ -35,6 +35,7 @@ const (
 	delayPeriod      = 20 * time.Second
 	delayFactor      = 4 // a node waits this many times as long as the longest recent delay
 	maxTimeoutFactor = 4 // the longest timeout, as a multiple of the usual one
+	burstFactor      = 2 // a follower's timeout after a burst, likewise
 	// asleep: if a timer is later than this, the process was paused or got no CPU.
 	asleep = 100 * time.Millisecond
 )
@@ -75,15 +76,18 @@ func (p *Timeouts) noteTraffic(totalBytes uint64) {
 }
 
 // Now returns how long to wait for a sign of life.
-func (p *Timeouts) Now() time.Duration {
+func (p *Timeouts) Now() time.Duration { return p.timeout(burstFactor) }
+
+// timeout is Now, with the least multiple of the usual timeout that holds after a burst.
+func (p *Timeouts) timeout(afterBurst int) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.turnLocked()
-	most := maxTimeoutFactor * p.usual
+	least, most := p.usual, maxTimeoutFactor*p.usual
 	if time.Since(p.burst) < most {
-		return most
+		least *= time.Duration(afterBurst)
 	}
-	return min(max(delayFactor*max(p.longest[0], p.longest[1]), p.usual), most)
+	return min(max(delayFactor*max(p.longest[0], p.longest[1]), least), most)
 }
 
 // SetPace tells how long a sync and a round trip usually take among the nodes that an election
@@ -130,8 +134,9 @@ func (p *Timeouts) justWoke() bool {
 	return !p.due.IsZero() && (time.Since(p.due) > asleep || time.Since(p.woke) < asleep)
 }
 
-// extra is how much longer than usual this node waits, because the machine is busy.
-func (p *Timeouts) extra() time.Duration { return p.Now() - p.usual }
+// extra is how much longer than usual a leader waits. After a burst, it waits longer than a
+// follower: its heartbeat can meet a queue in each direction, and its waiting delays no failover.
+func (p *Timeouts) extra() time.Duration { return p.timeout(maxTimeoutFactor) - p.usual }
 
 func (p *Timeouts) turnLocked() {
 	switch age := time.Since(p.began); {

@@ -37,7 +37,7 @@ func TestTimeoutsFollowTheDelays(t *testing.T) {
 }
 
 func TestOnlyABurstOfTrafficLengthensTheTimeout(t *testing.T) {
-	const usual, most, tick = 500 * time.Millisecond, 2 * time.Second, 50 * time.Millisecond
+	const usual, longer, tick = 500 * time.Millisecond, time.Second, 50 * time.Millisecond
 	vtime.Test(t, func(t *testing.T) {
 		p, total := NewTimeouts(usual), uint64(0)
 		for _, c := range []struct {
@@ -46,15 +46,15 @@ func TestOnlyABurstOfTrafficLengthensTheTimeout(t *testing.T) {
 			lasts, want  time.Duration
 		}{
 			{"an idle cluster", 500, time.Minute, usual},
-			{"the start of a load", 100_000, tick, most},
+			{"the start of a load", 100_000, tick, longer},
 			{"the same load, soon afterwards", 100_000, 4 * time.Second, usual},
 			{"the same load for long", 100_000, time.Minute, usual},
 			{"a little more", 110_000, time.Second, usual},
-			{"twice as much", 220_000, time.Second, most},
+			{"twice as much", 220_000, time.Second, longer},
 			{"a short pause", 0, 10 * time.Second, usual},
 			{"the load that is still known", 220_000, time.Second, usual},
 			{"a long pause", 0, time.Minute, usual},
-			{"the load that is forgotten", 220_000, tick, most},
+			{"the load that is forgotten", 220_000, tick, longer},
 		} {
 			for range c.lasts / tick {
 				time.Sleep(tick)
