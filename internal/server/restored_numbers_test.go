@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -204,6 +205,11 @@ func TestLeaderThatWasNotRestoredIssuesNoNumberTwice(t *testing.T) {
 func TestRestoredVolumesServeWithoutACopyOfTheData(t *testing.T) {
 	t.Parallel()
 	withRack(t, 3, nil, func(r *rack) {
+		// A node that lacks an entry may miss the skip entry too, and then does need a copy.
+		r.await("all nodes have the same log", func() bool {
+			last := r.leader().node().Group().Store().LastIndex()
+			return !slices.ContainsFunc(r.machines, func(m *rackMachine) bool { return m.node().Group().AppliedIndex() != last })
+		})
 		r.restoreVolumes(r.snapshotVolumes())
 		r.start(r.machines...)
 		r.awaitWhole()
