@@ -27,7 +27,11 @@ var leaderChanges = []change{
 	// A leader steps down after half a second without an answer, even if answers have been slow
 	// recently.
 	{"fixed-lease", "cluster/internal/saferaft TestLateAnswersKeepALeaderWithAnExtendedTimeout", `i/o timeout`, edits{
-		{"cluster/internal/saferaft/timeouts.go", `return p.Now() - p.usual`, `return 0`},
+		{"cluster/internal/saferaft/timeouts.go", `return p.timeout(maxTimeoutFactor) - p.usual`, `return 0`},
+	}},
+	// The first large value on an idle, slow link delays a heartbeat, and the leader steps down.
+	{"unnoticed-burst", "internal/server TestSuddenBurstOfLargeWritesCausesNoElection", `the cluster has lost its leader`, edits{
+		{"cluster/internal/saferaft/timeouts.go", `p.burst = time.Now()`, `p.burst = time.Time{}`},
 	}},
 	// A voter votes for another node although it has promised the leader not to.
 	{"votes-in-spite-of-a-promise", "cluster TestLeaseEndsBeforeAnotherLeaderWrites", `the old one reads by its lease`, edits{
