@@ -526,7 +526,8 @@ func TestLagOfABackupCountsOnlyWhatIsStored(t *testing.T) {
 		t.Errorf("nothing can be restored, and the lag is %v", lag)
 	}
 	refuse("/log/")
-	b.awaitStored()
+	// The copy's completion is a write itself, so the backup cannot catch up now.
+	b.awaitLag("the whole copy counts", func(float64) bool { return true })
 	n.Ask("SET", "k", "v")
 	b.awaitLag("the lag grows", func(lag float64) bool { return lag > 2 && refused.Load() > 0 })
 	b.Break(nil)

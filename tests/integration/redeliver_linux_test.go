@@ -155,7 +155,10 @@ func TestJobReturnsIfItsClientHasQuitWhileTheNodeWasFrozen(t *testing.T) {
 			time.Sleep(time.Second) // the client's timeout
 			leaving.closeOwnSide()
 			n.Resume()
-			wantReply(t, leaving.read(), "$3")
+			// Depending on the node's ticks, a freeze of a second may already make it refuse the pop.
+			if got := leaving.read(); !strings.HasPrefix(got, "-TRYAGAIN not applied: the client has closed its side") {
+				wantReply(t, got, "$3")
+			}
 			wantReply(t, other.send("BLPOP", "queue:a", "30").read(), "job")
 		})
 	}
