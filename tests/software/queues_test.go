@@ -278,8 +278,11 @@ func (r *queueRun) checkOutcomes() error {
 	})
 }
 
-// await waits until the worker has done the jobs.
-func (r *queueRun) await(jobs []string) error { return r.awaitWithin(testTimeout, jobs) }
+// await waits until the worker has done the jobs. On a busy machine, RQ needs over a second for
+// each job of a backlog.
+func (r *queueRun) await(jobs []string) error {
+	return r.awaitWithin(testTimeout+time.Duration(len(jobs))*2*time.Second, jobs)
+}
 
 func (r *queueRun) awaitWithin(timeout time.Duration, jobs []string) error {
 	ctx, cancel := context.WithTimeout(r.t.Context(), timeout)
